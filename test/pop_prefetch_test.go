@@ -92,6 +92,35 @@ func TestAMemberHandsBackWhatItHasPrefetched(t *testing.T) {
 	}
 }
 
+// Pops of one millisecond have the same pop time, so that does not tell them apart.
+func TestAHandBackCoversOnlyTheMembersOwnPops(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
+		publishNumbers(t, c, 2000)
+		conn := protocol.FromBrokerConn(dial(t, c, "broker-a"))
+		var calls, held atomic.Int64
+		member := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true, Concurrency: 2,
+			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error {
+				if calls.Add(1) > 500 {
+					<-ctx.Done()
+					return ctx.Err()
+				}
+				// Another member takes a message between any two pops of this one.
+				resp, err := protocol.Call(ctx, conn, &protocol.PopMessageRequest{Group: "billing", Topic: "orders", MaxMessages: 1, Invisible: time.Hour})
+				if assert.NoError(t, err) {
+					held.Add(int64(len(resp.Records)))
+				}
+				return nil
+			}})
+		time.Sleep(20 * time.Millisecond)
+		require.Greater(t, member.Status().Received-calls.Load(), int64(32))
+		member.Pause()
+		other := startBilling(t, c, pocketmq.ConsumerConfig{})
+		time.Sleep(time.Second)
+		assert.EqualValues(t, 2000-calls.Load()-held.Load(), len(other.bodies()))
+	})
+}
+
 func TestACrashMakesNoDeadLetterOfAPrefetchedMessage(t *testing.T) {
 	t.Parallel()
 	for _, restart := range []bool{false, true} {

@@ -103,13 +103,14 @@ func (pp *popper) returnPrefetchedLocked() {
 		return
 	}
 	var ranges []*popBatch // each begins a request
+	var pop *popLease      // of the last range; its pop time may be that of other pops
 	var requests []protocol.ChangeInvisibleTimeRequest
 	pp.table.received = slices.DeleteFunc(pp.table.received, func(b *popBatch) bool {
 		if !b.prefetched {
 			return false
 		}
-		if n := len(ranges); n == 0 || !ranges[n-1].precedes(b) {
-			ranges, requests = append(ranges, b), append(requests, pp.handBackRequest(b.msgs[0]))
+		if n := len(ranges); n == 0 || pop == nil || pop != b.lease || !ranges[n-1].msgs[0].sameQueue(b.msgs[0]) {
+			pop, ranges, requests = b.lease, append(ranges, b), append(requests, pp.handBackRequest(b.msgs[0]))
 		}
 		requests[len(requests)-1].LastOffset = b.msgs[len(b.msgs)-1].Receipt.Offset
 		pp.unleaseLocked(b)
@@ -121,9 +122,4 @@ func (pp *popper) returnPrefetchedLocked() {
 			pp.persist(pp.tasks.settleCtx, b.h, func(ctx context.Context) error { return pp.requestHandBack(ctx, requests[i]) })
 		})
 	}
-}
-
-// precedes reports whether a later batch is of the same pop and queue.
-func (b *popBatch) precedes(later *popBatch) bool {
-	return b.h == later.h && b.msgs[0].sameQueue(later.msgs[0]) && b.msgs[0].Receipt.PopTime.Equal(later.msgs[0].Receipt.PopTime)
 }
