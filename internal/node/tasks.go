@@ -28,13 +28,12 @@ func NewTasks(parent context.Context) *Tasks {
 // Context returns the context of the tasks.
 func (t *Tasks) Context() context.Context { return t.ctx }
 
-// Go starts a task. If Stop has been called and no task is left, nothing joins it: it
-// must then return at once, as its context has ended.
+// Go starts a task. It does nothing if Stop has been called and no task is left, because
+// nothing would join it.
 func (t *Tasks) Go(f func(context.Context)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stopping && t.running == 0 { // wg must not leave zero during its Wait
-		go f(t.ctx)
 		return
 	}
 	t.running++

@@ -2,30 +2,34 @@ package node
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"testing"
 
-	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 // A store's goroutine starts a task of its broker while that stops.
-func TestATaskMayStartDuringStop(t *testing.T) {
-	const rounds, late = 20_000, 8
-	var ran sync.WaitGroup
-	var count atomic.Int64
-	for range rounds {
-		tasks := NewTasks(t.Context())
-		tasks.Go(func(ctx context.Context) { <-ctx.Done() })
-		ran.Add(late)
+func TestNoTaskOutlastsStop(t *testing.T) {
+	var stopped atomic.Int64 // rounds
+	var outlasted atomic.Bool
+	for round := range int64(20_000) {
+		tasks, tried := NewTasks(t.Context()), make(chan struct{})
+		task := func(ctx context.Context) {
+			if <-ctx.Done(); stopped.Load() > round {
+				outlasted.Store(true)
+			}
+		}
+		tasks.Go(task)
 		go func() {
+			defer close(tried)
 			<-tasks.Context().Done()
-			for range late {
-				tasks.Go(func(context.Context) { count.Add(1); ran.Done() })
+			for range 8 {
+				tasks.Go(task)
 			}
 		}()
 		tasks.Stop(nil)
-		ran.Wait()
+		stopped.Add(1)
+		<-tried
+		require.False(t, outlasted.Load())
 	}
-	assert.EqualValues(t, rounds*late, count.Load())
 }
