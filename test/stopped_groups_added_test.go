@@ -402,3 +402,60 @@ func TestATopicThatASendCreatesTakesItsAttributesFromAGroupThatReturns(t *testin
 		assert.Equal(t, time.Hour, settings[1].Retention)
 	})
 }
+
+func TestAnExtendedTopicTakesItsAttributesFromAGroupThatReturns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		require.NoError(t, c.Kill("a", 0))
+		require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "added", Config: pocketmq.BrokerConfig{Topics: map[string]int{"U": 1}}}))
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "U", pocketmq.TopicUpdate{Brokers: []string{"added", "b"}}))
+		require.NoError(t, c.Restart(ctx, "a", 0))
+		time.Sleep(time.Minute)
+		assert.Equal(t, map[string]time.Duration{"a": time.Hour, "added": time.Hour, "b": time.Hour}, retentionsOf(t, c, "U"))
+	})
+}
+
+// unsavable makes each save of a file fail, until the result is called.
+func unsavable(t *testing.T, path string) (repair func()) {
+	require.NoError(t, os.MkdirAll(filepath.Join(path+".tmp", "x"), 0o700))
+	return func() { require.NoError(t, os.RemoveAll(path+".tmp")) }
+}
+
+func TestAFailedSaveOfThePendingCopyIsRepeated(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), nil)
+		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		p.stop("a")
+		repair := unsavable(t, filepath.Join(p.dir, "b0", "config", "joining-b.json"))
+		require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.SendMessageRequest{
+			ProducerGroup: "p", Topic: "U", DefaultTopic: "TBW102", DefaultTopicQueues: 1, Body: []byte("x"), BornTime: time.Now(),
+		}))
+		time.Sleep(time.Minute)
+		repair()
+		time.Sleep(time.Minute)
+		p.stop("b")
+		p.start("b")
+		p.start("a")
+		time.Sleep(time.Minute)
+		settings, err := p.admin.TopicSettings(t.Context(), "U")
+		require.NoError(t, err)
+		require.Len(t, settings, 2)
+		assert.Equal(t, time.Hour, settings[1].Retention)
+	})
+}
+
+func TestAGroupDoesNotStartUnlessItsOwnDirectoryIsRecorded(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir := t.TempDir()
+		c := run(t, pocketmq.ClusterConfig{Dir: dir})
+		added := pocketmq.BrokerGroup{Name: "added", Dirs: []string{filepath.Join(t.TempDir(), "own")}}
+		repair := unsavable(t, filepath.Join(dir, "brokerlist", "directories.json"))
+		assert.ErrorContains(t, c.AddGroup(t.Context(), added), "directories.json")
+		assert.Empty(t, stoppedBrokers(t, c))
+		repair()
+		require.NoError(t, c.AddGroup(t.Context(), added))
+		stop(t, c)
+		assert.Equal(t, []string{"added"}, stoppedBrokers(t, run(t, pocketmq.ClusterConfig{Dir: dir})))
+	})
+}

@@ -81,7 +81,7 @@ func (s *Service) followRole(master bool) {
 	switch {
 	case master && s.wasSlave:
 		s.addJoining(s.loadJoining())
-	case !master && s.joiningSaved != nil:
+	case !master && s.joiningSaved != nil && !s.joiningUnsaved:
 		j := s.loadJoining()
 		s.mu.Lock()
 		isNew := s.isNew
@@ -102,11 +102,11 @@ func (j joining) encode() (data []byte) {
 	return data
 }
 
-// saveJoining keeps a file while there is something to copy.
-func (s *Service) saveJoining(j joining) {
+// saveJoining keeps a file while there is something to copy. It returns false if it must be repeated.
+func (s *Service) saveJoining(j joining) bool {
 	data, path := j.encode(), JoiningFile(s.cfg.Dir, s.env.Name)
-	if slices.Equal(data, s.joiningSaved) {
-		return
+	if slices.Equal(data, s.joiningSaved) && !s.joiningUnsaved {
+		return true
 	}
 	var err error
 	if j.isDone() {
@@ -114,9 +114,11 @@ func (s *Service) saveJoining(j joining) {
 	} else {
 		err = statefile.New(path, s.cfg.NoSync).Save(data)
 	}
-	if s.joiningSaved = data; err != nil {
-		s.env.Log.Warn("a restart may not copy the settings of other broker groups", "err", err)
+	if err != nil && !s.joiningUnsaved {
+		s.env.Log.Warn("a restart may not copy the settings of other broker groups: retrying", "err", err)
 	}
+	s.joiningSaved, s.joiningUnsaved = data, err != nil
+	return err == nil
 }
 
 // BackupFiles returns, by name, what a backup of the broker needs in Config.RestoredDir.
@@ -156,8 +158,7 @@ func (s *Service) join(ctx context.Context) (again bool) {
 	j, first, ready := s.joining, s.isNew, master && s.informed
 	s.mu.Unlock()
 	if j.isDone() || !ready {
-		s.saveJoining(j)
-		return false
+		return !s.saveJoining(j)
 	}
 	missing, err := s.copySettings(ctx, j)
 	if len(missing) == 0 {
@@ -166,7 +167,7 @@ func (s *Service) join(ctx context.Context) (again bool) {
 		s.warnedOfJoining = true
 		s.env.Log.Warn("topics and consumer groups may have default settings until every other broker group responds", "brokers", missing, "err", err)
 	}
-	s.saveJoining(j)
+	saved := s.saveJoining(j)
 	s.mu.Lock()
 	s.joining = j
 	s.mu.Unlock()
@@ -174,7 +175,7 @@ func (s *Service) join(ctx context.Context) (again bool) {
 		s.update(func() { s.isNew = false })
 		s.notify(ctx, func(key string) bool { return s.isElsewhere(key) && s.List()[key].CatchesUp })
 	}
-	return len(missing) > 0
+	return len(missing) > 0 || !saved
 }
 
 // refreshSources reads the list again if a group to copy from has deferred changes, which it may have applied.

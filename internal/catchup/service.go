@@ -74,6 +74,7 @@ type Service struct {
 	saved  []recentChange // likewise; from the files, while it applies changes
 
 	joiningSaved    []byte // likewise; the content of JoiningFile
+	joiningUnsaved  bool   // likewise; the file lacks joiningSaved
 	warnedOfJoining bool   // likewise
 	wasSlave        bool   // likewise
 
