@@ -16,7 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// hanging is a member of group billing whose handlers consume 300 messages at once, and then block.
+// hanging is a member of group billing whose handlers consume 300 messages quickly, and then block.
 type hanging struct {
 	*pocketmq.Consumer
 	calls atomic.Int64
@@ -30,6 +30,7 @@ func startHanging(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig
 		if h.got.put("", msgs); h.calls.Add(1) > 300 {
 			<-ctx.Done()
 		}
+		time.Sleep(time.Microsecond) // virtual time then waits for the other worker's pop, which fills the window
 		return ctx.Err()
 	}
 	h.Consumer = consumer(t, c, cfg)
@@ -110,6 +111,7 @@ func TestAHandBackCoversOnlyTheMembersOwnPops(t *testing.T) {
 				if assert.NoError(t, err) {
 					held.Add(int64(len(resp.Records)))
 				}
+				time.Sleep(time.Microsecond) // as in startHanging
 				return nil
 			}})
 		time.Sleep(20 * time.Millisecond)
