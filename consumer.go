@@ -559,7 +559,8 @@ func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
 
 // Pause stops pulling and delivering the given queues. Without arguments it pauses all,
 // including those assigned later. Running handlers continue. Paused queues stay
-// assigned, so no other member gets their messages. Pause works before Start and does
+// assigned, so no other member pulls them. With POP the other members still receive their
+// messages, including those that this one has prefetched. Pause works before Start and does
 // not block. Java: suspend.
 func (c *Consumer) Pause(queues ...MessageQueue) { c.impl.Pause(queues...) }
 
