@@ -159,11 +159,12 @@ var allowedImports = map[string]map[string]string{
 		"internal/statefile": "the KV configuration outlives the name server",
 	},
 	"internal/broker/topics": {
-		"internal/lite":      "the parents of lite topics",
-		"internal/vfs":       "the file system of its state file",
-		"internal/statefile": "the topic table outlives the broker",
-		"message":            "reserved and system topics",
-		"protocol":           "protocol.TopicConfig is what a broker registers",
+		"internal/brokerlist": "what other broker groups know of a new topic",
+		"internal/lite":       "the parents of lite topics",
+		"internal/vfs":        "the file system of its state file",
+		"internal/statefile":  "the topic table outlives the broker",
+		"message":             "reserved and system topics",
+		"protocol":            "protocol.TopicConfig is what a broker registers",
 	},
 	"internal/broker/offsets": {
 		"internal/slowlock":  "saves are serialized",

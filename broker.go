@@ -329,7 +329,7 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels) + len(t.RetryLevels),
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
 			NoAutoGroups: cfg.DisableAutoCreateGroup, Retention: cfg.TopicRetention, KeepUnconsumed: cfg.KeepUnconsumed,
-			Subscriptions: cfg.Subscriptions, Inherited: w.inherited, Durable: cfg.Durable,
+			Subscriptions: cfg.Subscriptions, Inherited: w.inherited, Durable: cfg.Durable, NewCluster: w.newCluster,
 		},
 		CatchUp: catchup.Config{
 			Dir: applied, RestoredDir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral,

@@ -81,6 +81,7 @@ type wiring struct {
 	disk         *store.Disk
 	siblings     func() []*broker.Broker // all brokers of the cluster
 	newGroups    []string                // those that start with it in empty directories
+	newCluster   bool                    // no other broker group is listed
 	inherited    metadata.Inherited
 }
 

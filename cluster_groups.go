@@ -81,6 +81,16 @@ func (c *Cluster) listGroups() (err error) {
 	return err
 }
 
+// listsOnly reports whether the name servers know no broker groups besides these.
+func (c *Cluster) listsOnly(groups []string) bool {
+	for i := range c.NameServerAddrs() {
+		if !c.NameServer(i).run.Load().List().HasOnly(groups) {
+			return false
+		}
+	}
+	return true
+}
+
 // recordGroups precedes the start of broker groups. It saves the directories that are outside the cluster's, and lists the groups.
 func (c *Cluster) recordGroups() error {
 	var dirs []datadir.Member

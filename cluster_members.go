@@ -20,15 +20,16 @@ import (
 
 // member is one broker across restarts.
 type member struct {
-	group     string
-	id        int64
-	groupSize int // members of its group
-	cfg       BrokerConfig
-	disk      store.Disk         // injected disk faults
-	broker    *Broker            // the latest instance
-	started   *Broker            // likewise, even if it did not become routable; only changes of membership use it
-	inherited metadata.Inherited // by its first instance
-	newGroups []string           // likewise; see wiring
+	group      string
+	id         int64
+	groupSize  int // members of its group
+	cfg        BrokerConfig
+	disk       store.Disk         // injected disk faults
+	broker     *Broker            // the latest instance
+	started    *Broker            // likewise, even if it did not become routable; only changes of membership use it
+	inherited  metadata.Inherited // by its first instance
+	newGroups  []string           // likewise; see wiring
+	newCluster bool               // likewise
 }
 
 // AddGroup starts another broker group. It returns when the group is routable
@@ -178,11 +179,12 @@ func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup, inherited m
 	if err := c.recordGroups(); err != nil {
 		return err
 	}
+	newCluster := c.listsOnly(newGroups)
 	for _, groups := range [][][]*member{stored, added} {
 		eg, ctx := errgroup.WithContext(ctx)
 		for _, members := range groups {
 			for _, m := range members {
-				m.inherited, m.newGroups = inherited, newGroups
+				m.inherited, m.newGroups, m.newCluster = inherited, newGroups, newCluster
 			}
 			eg.Go(func() error { return c.startGroup(ctx, c.brokerGroup(members[0].group), members) })
 		}
@@ -217,8 +219,8 @@ func (c *Cluster) startGroup(ctx context.Context, group *controller.Group, membe
 func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) error {
 	m.disk.Release() // the previous instance may have stopped while paused
 	w := c.wire
-	w.inherited, w.newGroups = m.inherited, m.newGroups
-	m.inherited, m.newGroups = metadata.Inherited{}, nil
+	w.inherited, w.newGroups, w.newCluster = m.inherited, m.newGroups, m.newCluster
+	m.inherited, m.newGroups, m.newCluster = metadata.Inherited{}, nil, false
 	w.groupSize, w.disk, w.siblings = m.groupSize, &m.disk, c.listedInstances
 	for id := int64(1); id < int64(m.groupSize) && !slices.Contains(w.newGroups, m.group); id++ {
 		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)

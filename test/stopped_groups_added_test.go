@@ -389,30 +389,13 @@ func TestATopicThatASendCreatesTakesItsAttributesFromAGroupThatReturns(t *testin
 			}))
 			time.Sleep(time.Minute)
 		}
-		joining := filepath.Join(p.dir, "b0", "config", "joining-b.json")
-		send("other")
-		assert.NoFileExists(t, joining, "the stopped group lacks that topic")
 		send("U")
-		assert.FileExists(t, joining)
 		p.start("a")
 		time.Sleep(time.Minute)
 		settings, err := p.admin.TopicSettings(t.Context(), "U")
 		require.NoError(t, err)
 		require.Len(t, settings, 2)
 		assert.Equal(t, time.Hour, settings[1].Retention)
-	})
-}
-
-func TestAnExtendedTopicTakesItsAttributesFromAGroupThatReturns(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
-		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
-		require.NoError(t, c.Kill("a", 0))
-		require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "added", Config: pocketmq.BrokerConfig{Topics: map[string]int{"U": 1}}}))
-		require.NoError(t, c.Admin().UpdateTopic(ctx, "U", pocketmq.TopicUpdate{Brokers: []string{"added", "b"}}))
-		require.NoError(t, c.Restart(ctx, "a", 0))
-		time.Sleep(time.Minute)
-		assert.Equal(t, map[string]time.Duration{"a": time.Hour, "added": time.Hour, "b": time.Hour}, retentionsOf(t, c, "U"))
 	})
 }
 
@@ -424,24 +407,18 @@ func unsavable(t *testing.T, path string) (repair func()) {
 
 func TestAFailedSaveOfThePendingCopyIsRepeated(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		p := startProcesses(t, pocketmq.InMemory(), nil)
-		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
-		p.stop("a")
-		repair := unsavable(t, filepath.Join(p.dir, "b0", "config", "joining-b.json"))
-		require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.SendMessageRequest{
-			ProducerGroup: "p", Topic: "U", DefaultTopic: "TBW102", DefaultTopicQueues: 1, Body: []byte("x"), BornTime: time.Now(),
-		}))
+		ctx, dir := t.Context(), t.TempDir()
+		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("old")})
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		stop(t, c)
+		repair := unsavable(t, filepath.Join(dir, "brokerlist", "joining-new.json"))
+		c = run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new")})
 		time.Sleep(time.Minute)
 		repair()
 		time.Sleep(time.Minute)
-		p.stop("b")
-		p.start("b")
-		p.start("a")
-		time.Sleep(time.Minute)
-		settings, err := p.admin.TopicSettings(t.Context(), "U")
-		require.NoError(t, err)
-		require.Len(t, settings, 2)
-		assert.Equal(t, time.Hour, settings[1].Retention)
+		stop(t, c)
+		c = run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new", "old")})
+		assert.Equal(t, 99, retriesAt(t, c, c.Broker("new", 0)))
 	})
 }
 

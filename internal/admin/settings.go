@@ -61,10 +61,30 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 	if err != nil {
 		return err
 	}
+	if err := a.editTopic(ctx, partial, masters, all, len(brokers) > 0, edit); err != nil || deferRest == nil {
+		return err
+	}
+	if err := deferRest(&protocol.CreateTopicRequest{Config: partial}, true); err != nil || partial.Attributes == "" {
+		return err
+	}
+	// A send may have extended the topic meanwhile, with the former attributes. A later one reads the new ones.
+	joined, _, err := a.reachTopic(ctx, topic)
+	if err != nil {
+		return err
+	}
+	joined = slices.DeleteFunc(joined, func(m master) bool {
+		return slices.ContainsFunc(masters, func(old master) bool { return old.name == m.name })
+	})
+	return a.editTopic(ctx, partial, joined, all, false, edit)
+}
+
+// editTopic is UpdateTopic at some masters. all are the topic's broker groups, and explicit means that the caller has named the masters.
+func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, masters []master, all []protocol.BrokerData, explicit bool, edit TopicEdit) error {
+	topic, groups := partial.Name, slices.DeleteFunc(slices.Clone(all), isStopped)
 	var configs []protocol.TopicConfig
 	for _, m := range masters {
 		source, attributes := m, make(map[string]string)
-		if len(brokers) > 0 && !slices.ContainsFunc(groups, named(m.name)) {
+		if explicit && !slices.ContainsFunc(groups, named(m.name)) {
 			first, err := a.mastersToChange(ctx, []string{groups[0].BrokerName})
 			if err != nil {
 				return err
@@ -90,7 +110,7 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 		if err := edit(m.name, &c); err != nil {
 			return err
 		}
-		if err := requireRunning(all); err != nil && len(brokers) == 0 && (c.Order != ordered || ordered && partial.WriteQueues != 0) {
+		if err := requireRunning(all); err != nil && !explicit && (c.Order != ordered || ordered && partial.WriteQueues != 0) {
 			return err // the name servers hold the order
 		}
 		configs = append(configs, c)
@@ -106,10 +126,7 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 		}
 		changed += "; already changed on " + m.name
 	}
-	if deferRest == nil {
-		return nil
-	}
-	return deferRest(&protocol.CreateTopicRequest{Config: partial}, true)
+	return nil
 }
 
 // GroupConfigs returns the consumer groups of all broker groups, sorted. If they disagree, the

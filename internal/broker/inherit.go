@@ -7,30 +7,43 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // siblingSettings is the hook of catchup.Broker.Siblings.
-func (b *Broker) siblingSettings(known brokerlist.List) (sources []catchup.Source) {
+func (b *Broker) siblingSettings(known brokerlist.List, want catchup.Wanted) (sources []catchup.Source) {
 	for _, other := range settingsSources(b.cluster()) {
-		entry, attributes := other.listEntry(known), make(map[string]protocol.Attributes)
-		for _, c := range other.meta.Topics.All() {
-			attributes[c.Name] = c.Attributes
+		if other.env.Name == b.env.Name {
+			continue
 		}
-		sources = append(sources, catchup.Source{Name: other.env.Name, Entry: entry, Groups: other.meta.Groups.All(), Attributes: attributes})
+		src := catchup.Source{Name: other.env.Name, Stopped: other.stopped(), Entry: other.listEntry(known), Attributes: map[string]protocol.Attributes{}}
+		for _, name := range want.Topics {
+			if c, ok := other.meta.Topics.Stored(name); ok {
+				src.Attributes[name] = topics.Marked(c.Attributes, false)
+			}
+		}
+		if want.Groups {
+			src.Groups = other.meta.Groups.All()
+		}
+		sources = append(sources, src)
 	}
 	return sources
 }
 
 // inherit is the hook of catchup.Broker.Inherit.
-func (b *Broker) inherit(ctx context.Context, groups []protocol.GroupConfig, attributes map[string]protocol.Attributes) error {
+func (b *Broker) inherit(ctx context.Context, groups []protocol.GroupConfig, origins map[string]brokerlist.Origin) error {
 	if err := b.gate.Pass(ctx); err != nil {
 		return err
 	}
+	if _, err := b.replica.BeginWrite(protocol.CodeCreateTopic); err != nil {
+		return err
+	}
 	defer b.replica.ReplicateCommit(ctx, false)
-	return b.meta.Inherit(groups, attributes)
+	defer b.replica.EndWrite()
+	return b.meta.Inherit(groups, origins)
 }
 
 // listEntry returns the entry of the broker's group in known and in the lists of its cluster's brokers.

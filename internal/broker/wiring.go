@@ -117,7 +117,8 @@ func (b *Broker) openStorage() (err error) {
 func (b *Broker) wireCore() error {
 	cfg := &b.cfg
 	cfg.Metadata.Failover, cfg.Metadata.FS = cfg.Store.Confirming, &b.disk
-	cfg.Metadata.Elsewhere = b.attributesElsewhere
+	b.catchUp = catchup.New(b.env, cfg.CatchUp)
+	cfg.Metadata.Elsewhere = b.catchUp.LookUp
 	b.state.NoteTables(cfg.Metadata.Inspect())
 	tables, err := metadata.OpenTables(b.env, cfg.Metadata)
 	if err != nil {
@@ -125,7 +126,6 @@ func (b *Broker) wireCore() error {
 	}
 	b.members, b.pullers, b.locks, b.waiters = groups.New(), groups.NewPullers(), queuelock.New(cfg.LockExpire), longpoll.New()
 	outgoing := b.gate.Transport(cfg.Transport)
-	b.catchUp = catchup.New(b.env, cfg.CatchUp)
 	b.registrar = registrar.New(b.env, registrar.Config{
 		List: b.catchUp, NameServers: cfg.NameServers, Expire: cfg.BrokerExpire, Transport: outgoing, Topics: tables.Topics,
 		Self: func() registrar.Self {
@@ -145,9 +145,9 @@ func (b *Broker) wireCore() error {
 			b.pull.GroupChanged(group)
 			b.pop.GroupChanged(group)
 		},
-		Missed: func(group, topic string, messages int64) { b.retention.Missed(group, topic, messages) },
+		Missed:      func(group, topic string, messages int64) { b.retention.Missed(group, topic, messages) },
+		Provisional: b.catchUp.TopicIsProvisional,
 		TopicChanged: func(topic string) {
-			b.catchUp.TopicChanged(topic)
 			if b.serving.Load() {
 				b.clients.TopicChanged(topic)
 			}
@@ -233,8 +233,8 @@ func (b *Broker) wireFeatures() {
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
 		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog,
 		Heard: func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
-		Role:       func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
-		Configured: b.meta.Configured, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit,
+		Role:        func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
+		Provisional: b.meta.Topics.Provisional, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit,
 	})
 	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{

@@ -9,6 +9,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 const (
@@ -47,6 +49,15 @@ type State struct {
 	Compacted map[string]int `json:"compacted,omitempty"` // the write queues of a group's compacted topics
 	Topics    []string       `json:"topics,omitempty"`    // sorted, as it left the routes; nil = unknown
 	Left      int64          `json:"left,omitempty"`      // when it did, in Unix milliseconds
+}
+
+// Origin is what other broker groups know of a new topic.
+type Origin struct {
+	Incarnation string // of the new topic, once it exists
+	Attributes  protocol.Attributes
+	Found       bool   // a group that was read has the topic
+	Provisional bool   // a group that may have the topic was not read
+	CompactedAt string // a stopped group that has it as a compacted topic
 }
 
 // IsGroup reports whether the key of an entry names a broker group.
@@ -136,10 +147,20 @@ func (l List) Remove(match func(key string, e Entry) bool) List {
 	return removals
 }
 
+// HasOnly reports whether the list has no broker groups besides these.
+func (l List) HasOnly(groups []string) bool {
+	for key, e := range l {
+		if !e.Removed && !slices.Contains(groups, GroupOf(key)) {
+			return false
+		}
+	}
+	return true
+}
+
 // MayHave reports whether a broker group had a topic when it left the routes, or its topics are unknown.
 func (e Entry) MayHave(topic string) bool {
 	_, found := slices.BinarySearch(e.Topics, topic)
-	return found || e.Topics == nil
+	return found || e.Topics == nil || e.Compacted[topic] > 0
 }
 
 // LastID returns the highest ID of the entry's changes, or 0.

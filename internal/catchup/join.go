@@ -1,14 +1,13 @@
 package catchup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
@@ -24,25 +23,22 @@ import (
 // maxJoinPause is the longest pause between two attempts at a copy.
 const maxJoinPause = 5 * time.Second
 
-// joining is what a master has yet to copy. Its JSON encoding is part of the storage format.
+// joining is what a master has yet to copy, besides the attributes of its provisional topics. Its JSON
+// encoding is part of the storage format.
 type joining struct {
-	Groups bool     `json:"groups,omitempty"` // the settings of consumer groups, for a new broker group
-	Topics []string `json:"topics,omitempty"` // the attributes of these new topics
+	Groups bool `json:"groups,omitempty"` // the settings of consumer groups, for a new broker group
 	// From has the groups that a backup had yet to copy from. A backup holds no list, so the broker lists them.
 	From []string `json:"from,omitempty"`
 }
 
-func (j joining) isDone() bool { return !j.Groups && len(j.Topics) == 0 }
+func (j joining) isDone() bool { return !j.Groups && len(j.From) == 0 }
 
-// Source is the settings of another broker group.
-type Source struct {
-	Name       string
-	Entry      brokerlist.Entry // from before the settings were read
-	Groups     []protocol.GroupConfig
-	Attributes map[string]protocol.Attributes // by topic
-}
+// item is one thing to copy: the attributes of a topic, or as the zero value the settings of consumer groups.
+type item struct{ topic, incarnation string }
 
-// JoiningFile returns the file that exists in Config.Dir while a broker group has something to copy.
+func itemOf(c protocol.TopicConfig) item { return item{c.Name, c.Incarnation} }
+
+// JoiningFile returns the file that exists in Config.Dir while a broker group has the settings of consumer groups to copy.
 func JoiningFile(dir, group string) string { return filepath.Join(dir, "joining-"+group+".json") }
 
 // loadJoining returns what the group's masters, or a backup, have left to copy.
@@ -63,24 +59,14 @@ func (s *Service) loadJoining() (j joining) {
 	return j
 }
 
-func (s *Service) addJoining(j joining) {
-	if !j.isDone() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		old := s.joining
-		s.joining, s.copiedFrom = joining{old.Groups || j.Groups, union(old.Topics, j.Topics), nil}, nil
-	}
-}
-
-func union(a, b []string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
-}
-
 // followRole gives a new master what its predecessor has left to copy, and tells a slave when its master has finished.
 func (s *Service) followRole(master bool) {
 	switch {
 	case master && s.wasSlave:
-		s.addJoining(s.loadJoining())
+		j := s.loadJoining()
+		s.mu.Lock()
+		s.joining.Groups = s.joining.Groups || j.Groups
+		s.mu.Unlock()
 	case !master && s.joiningSaved != nil && !s.joiningUnsaved:
 		j := s.loadJoining()
 		s.mu.Lock()
@@ -123,49 +109,62 @@ func (s *Service) saveJoining(j joining) bool {
 
 // BackupFiles returns, by name, what a backup of the broker needs in Config.RestoredDir.
 func (s *Service) BackupFiles() map[string][]byte {
-	s.mu.Lock()
-	j := s.joining
-	s.mu.Unlock()
-	if j.isDone() {
+	j := joining{Groups: s.lacksGroups()}
+	items := []item{}
+	if j.Groups {
+		items = append(items, item{})
+	}
+	for _, c := range s.broker.Provisional() {
+		items = append(items, itemOf(c))
+	}
+	if j.From = s.uncopied(items...); j.isDone() {
 		return nil
 	}
-	j.From = s.uncopied()
 	return map[string][]byte{JoiningFile("", s.env.Name): statefile.Seal(j.encode())}
+}
+
+func (s *Service) lacksGroups() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.joining.Groups
 }
 
 // GroupsNotCopied lists the broker groups whose settings of consumer groups the master lacks, separated by ";".
 func (s *Service) GroupsNotCopied() string {
-	s.mu.Lock()
-	pending := s.joining.Groups
-	s.mu.Unlock()
-	if !pending {
+	if !s.lacksGroups() {
 		return ""
 	}
-	return strings.Join(s.uncopied(), ";")
+	return strings.Join(s.uncopied(item{}), ";")
+}
+
+// TopicIsProvisional follows the creation or arrival of a provisional topic. It does not block.
+func (s *Service) TopicIsProvisional() {
+	s.rescan.Store(true)
+	node.Signal(s.wake)
 }
 
 // join makes one attempt at the copy, and reports whether another one is due after a pause.
 func (s *Service) join(ctx context.Context) (again bool) {
 	master, _ := s.broker.Role()
-	if s.followRole(master); master {
-		s.mu.Lock()
-		created := s.created
-		s.created = nil
-		s.mu.Unlock()
-		s.addJoining(joining{Topics: append(created, s.broker.Configured()...)})
-	}
+	s.followRole(master)
 	s.mu.Lock()
 	j, first, ready := s.joining, s.isNew, master && s.informed
 	s.mu.Unlock()
-	if j.isDone() || !ready {
+	if !ready {
 		return !s.saveJoining(j)
 	}
-	missing, err := s.copySettings(ctx, j)
-	if len(missing) == 0 {
+	topics, wait := s.provisional(ctx)
+	if j.isDone() && len(topics) == 0 {
+		s.missing = nil
+		return !s.saveJoining(j) || wait
+	}
+	s.warnOfRemovals()
+	err := s.copySettings(ctx, j.Groups, topics)
+	if j.Groups = j.Groups && len(s.uncopied(item{})) > 0; len(s.missing) == 0 && err == nil && !wait {
 		j = joining{}
-	} else if ctx.Err() == nil && (first && err != nil || time.Since(s.began) > reportPatience) && !s.warnedOfJoining {
+	} else if ctx.Err() == nil && len(s.missing) > 0 && (first && err != nil || time.Since(s.began) > reportPatience) && !s.warnedOfJoining {
 		s.warnedOfJoining = true
-		s.env.Log.Warn("topics and consumer groups may have default settings until every other broker group responds", "brokers", missing, "err", err)
+		s.env.Log.Warn("topics and consumer groups may have default settings until every other broker group responds", "brokers", s.missing, "err", err)
 	}
 	saved := s.saveJoining(j)
 	s.mu.Lock()
@@ -175,12 +174,44 @@ func (s *Service) join(ctx context.Context) (again bool) {
 		s.update(func() { s.isNew = false })
 		s.notify(ctx, func(key string) bool { return s.isElsewhere(key) && s.List()[key].CatchesUp })
 	}
-	return len(missing) > 0 || !saved
+	return len(s.missing) > 0 || err != nil || wait || !saved
+}
+
+// provisional returns the topics whose attributes are to be copied now, and whether others must wait. The list
+// is read after the topics, so it has every group that could have had them at their creation.
+func (s *Service) provisional(ctx context.Context) (topics []protocol.TopicConfig, wait bool) {
+	if !s.rescan.Swap(false) {
+		return nil, false
+	}
+	if topics = s.broker.Provisional(); len(topics) == 0 {
+		return nil, false
+	}
+	s.rescan.Store(true)
+	if s.broker.AwaitsLog() != nil { // the tables that it restores replace these
+		return nil, true
+	}
+	if slices.ContainsFunc(topics, func(c protocol.TopicConfig) bool { return !s.listedFor[itemOf(c)] }) && !s.refreshed(ctx) {
+		return nil, true
+	}
+	s.listedFor = make(map[item]bool)
+	for _, c := range topics {
+		s.listedFor[itemOf(c)] = true
+	}
+	return topics, false
+}
+
+// warnOfRemovals reports the groups that an operator has removed before they were read.
+func (s *Service) warnOfRemovals() {
+	list := s.List()
+	if removed := slices.DeleteFunc(slices.Clone(s.missing), func(key string) bool { return !list[key].Removed }); len(removed) > 0 {
+		s.env.Log.Warn("a broker group was removed before its settings were copied: check the retention of new topics, and the consumer groups",
+			"brokers", removed)
+	}
 }
 
 // refreshSources reads the list again if a group to copy from has deferred changes, which it may have applied.
 func (s *Service) refreshSources(ctx context.Context) {
-	if slices.ContainsFunc(s.uncopied(), func(name string) bool { return len(s.List()[name].Changes) > 0 }) {
+	if slices.ContainsFunc(s.missing, func(name string) bool { return len(s.List()[name].Changes) > 0 }) {
 		_ = s.Refresh(ctx) // the next attempt repeats it
 	}
 }
@@ -195,90 +226,82 @@ func (s *Service) isOther(key string, e brokerlist.Entry) bool {
 	return brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && !e.Removed
 }
 
-// uncopied returns the other broker groups that may have settings which the broker has not read.
-func (s *Service) uncopied() (names []string) {
+// uncopied returns the other broker groups that may have one of the items, and were not read for it.
+func (s *Service) uncopied(items ...item) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, e := range s.list {
-		relevant := s.isOther(key, e) && (s.joining.Groups || slices.ContainsFunc(s.joining.Topics, e.MayHave))
-		if relevant && !slices.Contains(s.copiedFrom, key) && !slices.Contains(s.cfg.NewGroups, key) {
-			names = append(names, key)
-		}
-	}
-	slices.Sort(names)
-	return names
+	return slices.DeleteFunc(s.others(s.list), func(key string) bool {
+		return !slices.ContainsFunc(items, func(it item) bool {
+			mayHave := it == item{} && !slices.Contains(s.cfg.NewGroups, key) || it != item{} && s.list[key].MayHave(it.topic)
+			return mayHave && !slices.Contains(s.copiedFrom[it], key)
+		})
+	})
 }
 
-// LookedUp follows the look-up of topics that are about to be created. Their attributes are copied
-// later if a group that may have them was not read.
-func (s *Service) LookedUp(topics []string, read func(group string) bool) {
-	for key, e := range s.List() {
-		if s.isOther(key, e) && e.CatchesUp && !read(key) {
-			s.mu.Lock()
-			for _, topic := range topics {
-				s.unread[topic] = s.unread[topic] || e.MayHave(topic)
-			}
-			s.mu.Unlock()
-		}
+// copySettings copies from the groups that respond, and leaves the remaining ones in s.missing.
+func (s *Service) copySettings(ctx context.Context, withGroups bool, topics []protocol.TopicConfig) error {
+	want, items := Wanted{Groups: withGroups}, []item{}
+	for _, c := range topics {
+		want.Topics, items = append(want.Topics, c.Name), append(items, itemOf(c))
 	}
-}
-
-// TopicChanged follows a topic's creation, or another change. It does not block.
-func (s *Service) TopicChanged(topic string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.unread[topic] {
-		s.created = append(s.created, topic)
-		node.Signal(s.wake)
+	if withGroups {
+		items = append(items, item{})
 	}
-	delete(s.unread, topic)
-}
-
-// copySettings copies from the groups that respond, and returns the remaining ones.
-func (s *Service) copySettings(ctx context.Context, j joining) (missing []string, _ error) {
-	missing, list := s.uncopied(), s.List()
-	if len(missing) == 0 {
-		return nil, nil
+	missing, list := s.uncopied(items...), s.List()
+	remote, readErr := readSources(want, list, func(visit Visitor) error {
+		return s.visitListed(ctx, func(key string) bool { return slices.Contains(missing, key) && s.isElsewhere(key) }, visit)
+	})
+	sources := append(s.broker.Siblings(list, want), remote...)
+	unread := func(it item) (keys []string, among []Source) {
+		keys = s.uncopied(it)
+		return keys, slices.DeleteFunc(slices.Clone(sources), func(src Source) bool { return !slices.Contains(keys, src.Name) })
 	}
-	sources := slices.DeleteFunc(s.broker.Siblings(list), func(src Source) bool { return !slices.Contains(missing, src.Name) })
-	remote, err := s.readSources(ctx, j, list, func(key string) bool { return slices.Contains(missing, key) && s.isElsewhere(key) })
-	sources = append(sources, remote...)
 
 	var groups []protocol.GroupConfig
-	attributes := make(map[string]protocol.Attributes)
-	var complete []string // a setting with a deferred change is read again after that
+	read := make(map[item][]string)
+	if withGroups {
+		_, among := unread(item{})
+		groups, read[item{}] = s.groupsOf(among)
+	}
+	origins := make(map[string]brokerlist.Origin)
+	for _, c := range topics {
+		keys, among := unread(itemOf(c))
+		attributes, complete := attributesOf(c.Name, among)
+		origins[c.Name] = brokerlist.Origin{Incarnation: c.Incarnation, Attributes: attributes, Provisional: len(complete) < len(keys)}
+		read[itemOf(c)] = complete
+	}
+	err := s.broker.Inherit(ctx, groups, origins)
+	if err == nil {
+		s.mu.Lock()
+		for it := range read {
+			read[it] = append(read[it], s.copiedFrom[it]...)
+		}
+		s.copiedFrom = read
+		s.mu.Unlock()
+	}
+	s.missing = s.uncopied(items...)
+	return cmp.Or(err, readErr)
+}
+
+// groupsOf returns the settings of consumer groups to take from the sources, and the groups that need not be read again.
+func (s *Service) groupsOf(sources []Source) (groups []protocol.GroupConfig, read []string) {
 	changedHere := s.recentGroups()
 	for _, src := range sources {
 		outdated := false
 		for _, c := range src.Groups {
 			switch {
-			case !j.Groups || changedHere[c.Name]:
+			case changedHere[c.Name]:
 			case src.Entry.Misses("", c.Name):
 				outdated = true
 			default:
 				groups = append(groups, c)
 			}
 		}
-		for _, topic := range j.Topics {
-			switch {
-			case src.Attributes[topic] == "" || attributes[topic] != "":
-			case src.Entry.Misses(topic, ""):
-				outdated = true
-			default:
-				attributes[topic] = src.Attributes[topic]
-			}
-		}
 		if !outdated {
-			complete = append(complete, src.Name)
+			read = append(read, src.Name)
 		}
 	}
-	if err := s.broker.Inherit(ctx, groups, attributes); err != nil {
-		return missing, err
-	}
-	s.mu.Lock()
-	s.copiedFrom = append(s.copiedFrom, complete...)
-	s.mu.Unlock()
-	return s.uncopied(), err
+	return groups, read
 }
 
 // recentGroups returns the consumer groups with a recent change, which the others may have yet to get.
@@ -292,31 +315,4 @@ func (s *Service) recentGroups() map[string]bool {
 		}
 	}
 	return changed
-}
-
-// readSources returns the settings of the matching broker groups that respond, sorted by name.
-func (s *Service) readSources(ctx context.Context, j joining, list brokerlist.List, match func(key string) bool) (sources []Source, _ error) {
-	var mu sync.Mutex // guards byName
-	byName := make(map[string]Source)
-	err := s.visitListed(ctx, match, func(ctx context.Context, name string, master protocol.Handler) (err error) {
-		src := Source{Name: name, Entry: list[name]}
-		if j.Groups {
-			resp, err := protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{})
-			if err != nil {
-				return err
-			}
-			src.Groups = resp.Groups
-		}
-		if src.Attributes, err = fetchAttributes(ctx, master, j.Topics); err != nil {
-			return err
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		byName[name] = src
-		return nil
-	})
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		sources = append(sources, byName[name])
-	}
-	return sources, err
 }

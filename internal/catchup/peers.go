@@ -17,8 +17,6 @@ import (
 const (
 	visitTimeout = 3 * time.Second // of a visit to another broker
 	peerTimeout  = time.Second     // likewise, while a request or the start waits for it
-	// maxSingleLookUps is the number of topics above which a master's whole table is fetched.
-	maxSingleLookUps = 16
 )
 
 // Visitor talks to the master of a broker group.
@@ -90,49 +88,4 @@ func (s *Service) notify(ctx context.Context, match func(key string) bool) {
 		_, err := protocol.Call(ctx, broker, q)
 		return err
 	})
-}
-
-// Attributes adds to found the attributes that some topics have at the masters that skip does not exclude.
-func (s *Service) Attributes(ctx context.Context, skip func(group string) bool, names []string, found map[string]protocol.Attributes) error {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	var mu sync.Mutex // guards found and read
-	read := make(map[string]bool)
-	defer s.LookedUp(names, func(group string) bool { return skip(group) || read[group] })
-	return s.VisitMasters(ctx, skip, func(ctx context.Context, group string, master protocol.Handler) error {
-		theirs, err := fetchAttributes(ctx, master, names)
-		mu.Lock()
-		defer mu.Unlock()
-		read[group] = err == nil
-		for _, name := range names {
-			if attributes, ok := theirs[name]; ok && found[name] == "" {
-				found[name] = attributes
-			}
-		}
-		return err
-	})
-}
-
-// fetchAttributes returns a master's attributes of at least those of the topics that it has.
-func fetchAttributes(ctx context.Context, master protocol.Handler, names []string) (map[string]protocol.Attributes, error) {
-	found := make(map[string]protocol.Attributes)
-	if len(names) > maxSingleLookUps {
-		resp, err := protocol.Call(ctx, master, &protocol.GetAllTopicConfigRequest{})
-		if err != nil {
-			return nil, err
-		}
-		for _, c := range resp.Topics {
-			found[c.Name] = c.Attributes
-		}
-		return found, nil
-	}
-	for _, name := range names {
-		switch resp, err := protocol.Call(ctx, master, &protocol.GetTopicConfigRequest{Topic: name}); {
-		case err == nil:
-			found[name] = resp.Config.Attributes
-		case !errors.Is(err, protocol.ErrNoRoute):
-			return found, err
-		}
-	}
-	return found, nil
 }

@@ -1,6 +1,7 @@
 package catchup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -51,14 +52,13 @@ type Broker struct {
 	Pauses         func() []protocol.Period // from each restored backup to its restore
 	Heard          func(group string) bool  // it has read the subscriptions of that broker group
 	KeepUnconsumed bool
-	// Configured returns the topics that the config has created since the last call.
-	Configured func() []string
+	Provisional    func() []protocol.TopicConfig // returns the topics that have yet to copy their attributes
 	// Reconfigure applies the config to a topic again, or to a consumer group's subscription of it; "" = all of those.
 	Reconfigure func(topic, group string) error
-	// Siblings returns the settings of the groups in its Cluster, the most current first.
-	Siblings func(known brokerlist.List) []Source
+	// Siblings returns the settings of the other groups in its Cluster, the stopped ones last.
+	Siblings func(known brokerlist.List, want Wanted) []Source
 	// Inherit takes the settings that it lacks. The first ones of a consumer group win.
-	Inherit func(context.Context, []protocol.GroupConfig, map[string]protocol.Attributes) error
+	Inherit func(context.Context, []protocol.GroupConfig, map[string]brokerlist.Origin) error
 	// Serve passes a request to the broker's handlers, with every permission.
 	Serve func(context.Context, protocol.Request) (any, error)
 }
@@ -73,12 +73,15 @@ type Service struct {
 	copied []int64        // what copyApplied has saved; only the task uses it
 	saved  []recentChange // likewise; from the files, while it applies changes
 
-	joiningSaved    []byte // likewise; the content of JoiningFile
-	joiningUnsaved  bool   // likewise; the file lacks joiningSaved
-	warnedOfJoining bool   // likewise
-	wasSlave        bool   // likewise
+	joiningSaved    []byte        // likewise; the content of JoiningFile
+	joiningUnsaved  bool          // likewise; the file lacks joiningSaved
+	warnedOfJoining bool          // likewise
+	wasSlave        bool          // likewise
+	missing         []string      // likewise; the groups that the last attempt at a copy has left
+	listedFor       map[item]bool // likewise; the provisional topics that are older than the list
 
 	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
+	rescan    atomic.Bool    // the broker may have provisional topics
 	warned    atomic.Bool    // of a broker group that it has not heard from
 	wake      chan struct{}  // 1 slot: the task may have work
 	unsaved   chan struct{}  // 1 slot: recent has grown
@@ -98,24 +101,22 @@ type Service struct {
 	changed  chan struct{}  // closed and replaced by each update
 
 	joining      joining
-	unread       map[string]bool // by topic; see LookedUp
-	created      []string        // of unread, until join takes them
-	copiedFrom   []string        // broker groups
-	configuredAt time.Time       // the config counts as a change of this time
+	copiedFrom   map[item][]string // broker groups
+	configuredAt time.Time         // the config counts as a change of this time
 }
 
 // New returns a Service with an empty list.
 func New(env node.Env, cfg Config) *Service {
 	s := &Service{
-		env: env, cfg: cfg, began: time.Now(), unread: make(map[string]bool),
+		env: env, cfg: cfg, began: time.Now(),
 		wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
 	}
-	left := s.loadJoining()
-	for _, name := range left.From { // version 0, so that any other copy of the entry wins
+	s.rescan.Store(true)
+	s.joining = s.loadJoining()
+	for _, name := range s.joining.From { // version 0, so that any other copy of the entry wins
 		s.list = s.list.Merge(brokerlist.List{name: {State: brokerlist.State{Cluster: env.Cluster, CatchesUp: true}}})
 	}
-	s.addJoining(left)
-	s.addJoining(joining{Groups: cfg.IsNew})
+	s.joining.Groups = s.joining.Groups || cfg.IsNew
 	s.isNew, s.configuredAt = s.joining.Groups, s.began
 	return s
 }
@@ -244,18 +245,10 @@ func (s *Service) HoldsRetention(forAge bool) bool {
 	return behind || unheard || forAge && routable && !s.informed
 }
 
-// Unheard reports whether another broker group of PocketMQ may have subscriptions, or the retention of a
-// topic, that the broker has never read.
+// Unheard reports whether another broker group of PocketMQ may have subscriptions that the broker has never read.
 func (s *Service) Unheard() bool {
-	s.mu.Lock()
-	list, lacksTopics := s.list, len(s.joining.Topics) > 0
-	s.mu.Unlock()
-	for key, e := range list {
-		if s.isOther(key, e) && e.CatchesUp && (!s.broker.Heard(key) || lacksTopics && slices.Contains(s.uncopied(), key)) {
-			return true
-		}
-	}
-	return false
+	list := s.List()
+	return slices.ContainsFunc(s.others(list), func(key string) bool { return list[key].CatchesUp && !s.broker.Heard(key) })
 }
 
 // behind lets a broker with a failing disk serve reads, so that consumers can drain it.
@@ -305,7 +298,7 @@ func (s *Service) merge(theirs brokerlist.List) (data []byte) {
 // exchange sends a list to a name server, and merges the response.
 func (s *Service) exchange(ctx context.Context, server protocol.Handler, q *protocol.MergeBrokerListRequest) error {
 	resp, err := protocol.Call(ctx, server, q)
-	if err != nil {
+	if err != nil || bytes.Equal(resp.List, s.merge(nil)) {
 		return err
 	}
 	theirs, err := brokerlist.Decode(resp.List)

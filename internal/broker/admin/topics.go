@@ -156,8 +156,7 @@ func (h *Handlers) getTopicConfig(_ context.Context, _ *node.Session, q *protoco
 	if err != nil {
 		return nil, err
 	}
-	config.Incarnation = ""
-	return &protocol.GetTopicConfigResponse{Config: config}, nil
+	return &protocol.GetTopicConfigResponse{Config: topics.ForOthers(config)[0]}, nil
 }
 
 func (h *Handlers) getAllTopicConfig(ctx context.Context, _ *node.Session, q *protocol.GetAllTopicConfigRequest) (*protocol.GetAllTopicConfigResponse, error) {
@@ -167,7 +166,7 @@ func (h *Handlers) getAllTopicConfig(ctx context.Context, _ *node.Session, q *pr
 		return nil, err
 	}
 	if !q.WithIncarnations {
-		all = topics.WithoutIncarnations(all)
+		all = topics.ForOthers(all...)
 	}
 	first, end := q.Page.Of(len(all), version)
 	return &protocol.GetAllTopicConfigResponse{Topics: all[first:end], Version: version, Total: len(all)}, nil

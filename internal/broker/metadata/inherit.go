@@ -1,11 +1,12 @@
 package metadata
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -31,16 +32,17 @@ func (in *Inherited) Restart(broker, group, topic string, queue int) {
 // Leftovers returns the consumers from before the cluster's reset.
 func (m *Metadata) Leftovers() *groups.Leftovers { return m.cfg.Inherited.Leftovers }
 
-// Configured returns the topics that the config has created since the last call.
-func (m *Metadata) Configured() []string { return *cmp.Or(m.configured.Swap(nil), new([]string)) }
-
-// Inherit takes the settings of other broker groups that this one lacks.
-func (m *Metadata) Inherit(groups []protocol.GroupConfig, attributes map[string]protocol.Attributes) error {
+// Inherit takes the settings of other broker groups that this one lacks. See topics.Table.Inherit.
+func (m *Metadata) Inherit(groups []protocol.GroupConfig, theirs map[string]brokerlist.Origin) error {
 	changed, groupsErr := m.Groups.Inherit(time.Now(), groups, m.cfg.NoAutoGroups)
-	configs, topicsErr := m.Topics.Inherit(time.Now(), attributes)
-	for _, c := range configs {
-		m.hooks.TopicChanged(c.Name)
-	}
+	configs, topicsErr := m.Topics.Inherit(time.Now(), theirs)
 	m.notify(applied{topics: configs, groups: changed})
 	return errors.Join(groupsErr, topicsErr)
+}
+
+// noteProvisional follows a change of a topic.
+func (m *Metadata) noteProvisional(name string) {
+	if c, _ := m.Topics.Stored(name); topics.IsProvisional(c.Attributes) {
+		m.hooks.Provisional()
+	}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
-	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -29,7 +29,8 @@ type Config struct {
 	Disk   *store.Disk // injects faults; nil outside a Cluster
 	FS     *vfs.FS     // writes the files; the broker derives it from Disk
 
-	Elsewhere func(names []string) map[string]protocol.Attributes // see topics.Options
+	Elsewhere  func(names []string) map[string]brokerlist.Origin // see topics.Options
+	NewCluster bool                                              // all broker groups start empty, so the configured topics have nothing to copy
 
 	Failover  bool      // a slave may be elected
 	Inherited Inherited // after a Cluster's reset
@@ -88,6 +89,7 @@ type Hooks struct {
 	QueueChanged func(topic string, queue int) // its topic changed, or a group was reset in it
 	GroupChanged func(group string)            // its settings changed
 	TopicChanged func(topic string)            // or created, or deleted
+	Provisional  func()                        // such a topic was created or has arrived
 	TopicDropped func(topic string)
 	// Missed reports messages that were deleted before a group's first offset arrived from a slave.
 	Missed func(group, topic string, messages int64)
@@ -118,7 +120,6 @@ type Metadata struct {
 
 	retentions atomic.Pointer[derived[time.Duration]] // see Retentions
 	parents    atomic.Pointer[derived[bool]]          // see IsParent
-	configured atomic.Pointer[[]string]               // see Configured
 	ledStart   atomic.Bool                            // CreateConfiguredTopics has run
 
 	unregistered atomic.Bool    // a slave's topics have changed since its last sync

@@ -78,12 +78,10 @@ func (m *Metadata) applyConfig(match func(topic, group string) bool) error {
 		configs = append(configs, c)
 	}
 	configs = slices.DeleteFunc(configs, func(c protocol.TopicConfig) bool { return !match(c.Name, "") })
-	var created []string
-	for _, c := range configs {
+	for i, c := range configs {
 		name, n := c.Name, c.WriteQueues
-		if had, ok := m.Topics.Get(name); !ok {
-			created = append(created, name)
-		} else if max(had.ReadQueues, had.WriteQueues) > n {
+		configs[i].Attributes = topics.Marked(c.Attributes, !m.cfg.NewCluster)
+		if had, _ := m.Topics.Get(name); max(had.ReadQueues, had.WriteQueues) > n {
 			m.env.Log.Warn("a topic keeps more queues than are configured: use Admin.UpdateTopic to reduce them",
 				"topic", name, "readQueues", had.ReadQueues, "writeQueues", had.WriteQueues, "configured", n)
 		}
@@ -91,7 +89,7 @@ func (m *Metadata) applyConfig(match func(topic, group string) bool) error {
 	if _, err := m.Topics.Ensure(time.Now(), configs...); err != nil {
 		return err
 	}
-	m.configured.Store(new(append(m.Configured(), created...)))
+	m.hooks.Provisional()
 	if err := m.declareSubscriptions(match); err != nil {
 		return err
 	}
@@ -112,7 +110,7 @@ func (m *Metadata) KeepsUnconsumed() bool { return m.cfg.KeepUnconsumed }
 // Durable reports whether a topic without a subscription keeps its messages for the first one.
 func (m *Metadata) Durable() bool { return m.cfg.Durable }
 
-// Retentions returns the topics that have a retention of their own. The map is read-only.
+// Retentions returns the topics that have a retention of their own. A provisional one may lack it, so it has -1. The map is read-only.
 func (m *Metadata) Retentions() map[string]time.Duration {
 	known := m.retentions.Load()
 	if known == nil || known.version != m.Topics.Version() {
@@ -121,6 +119,8 @@ func (m *Metadata) Retentions() map[string]time.Duration {
 		for _, c := range configs {
 			if d := topics.Retention(c.Attributes); d != 0 {
 				known.topics[c.Name] = d
+			} else if topics.IsProvisional(c.Attributes) && !topics.IsCompacted(c.Attributes) {
+				known.topics[c.Name] = -1
 			}
 		}
 		m.retentions.Store(known)

@@ -254,7 +254,7 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 	if version.Counter <= l.acked {
 		configs, version = r.cfg.Topics.Snapshot() // the name server may have lost some
 	}
-	configs = topics.WithoutIncarnations(configs)
+	configs = topics.ForOthers(configs...)
 	version.Timestamp = max(version.Timestamp, r.minTime) // a name server updates topics only for a new version
 	if denied := protocol.Perm(r.denied.Load()); denied != 0 {
 		for i := range configs {

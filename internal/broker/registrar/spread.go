@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -79,7 +80,7 @@ func (r *Registrar) SpreadAgain(ctx context.Context) {
 	byTemplate := make(map[string][]*autoTopic)
 	r.auto.mu.Lock()
 	for name, t := range r.auto.created {
-		if config, _ := r.cfg.Topics.Get(name); config != t.config {
+		if r.hasChanged(t) {
 			delete(r.auto.created, name)
 			continue
 		}
@@ -95,6 +96,13 @@ func (r *Registrar) SpreadAgain(ctx context.Context) {
 		})
 		r.createElsewhere(ctx, topics)
 	}
+}
+
+// hasChanged reports whether a topic was changed or deleted since its creation.
+func (r *Registrar) hasChanged(t *autoTopic) bool {
+	config, _ := r.cfg.Topics.Get(t.name)
+	config.Attributes = topics.Marked(config.Attributes, topics.IsProvisional(t.config.Attributes))
+	return config != t.config
 }
 
 // announceTopics gives a name server the whole routes of the pending topics among
@@ -187,8 +195,8 @@ func (r *Registrar) createAt(ctx context.Context, m master, topics []*autoTopic)
 	}
 	defer conn.Close()
 	for _, t := range topics {
-		if config, _ := r.cfg.Topics.Get(t.name); config != t.config {
-			continue // deleted or changed meanwhile
+		if r.hasChanged(t) {
+			continue
 		}
 		q := m.queuesOf(t)
 		ctx, cancel := context.WithTimeout(ctx, spreadTimeout)

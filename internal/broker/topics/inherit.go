@@ -1,26 +1,64 @@
 package topics
 
 import (
+	"cmp"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Inherit atomically gives existing topics the attributes that they have in other broker groups and
-// lack here, and returns the changed configs. It skips a topic whose cleanup policy differs.
-// The error is the save error.
-func (t *Table) Inherit(now time.Time, elsewhere map[string]protocol.Attributes) (changed []protocol.TopicConfig, err error) {
+// attrProvisional marks a topic that has yet to copy its attributes from another broker group. It is
+// stored and replicated with the topic. No request can set it.
+const attrProvisional = "pocketmq.provisional"
+
+// IsProvisional reports whether a topic's stored attributes have that mark.
+func IsProvisional(a protocol.Attributes) bool {
+	return strings.Contains(string(a), `"`+attrProvisional+`":`)
+}
+
+// Marked returns stored attributes with or without the mark.
+func Marked(a protocol.Attributes, provisional bool) protocol.Attributes {
+	if IsProvisional(a) == provisional {
+		return a
+	}
+	all := a.Map()
+	if all[attrProvisional] = "true"; !provisional {
+		delete(all, attrProvisional)
+	}
+	return protocol.AttributesOf(all)
+}
+
+// Provisional returns the topics that have the mark.
+func (t *Table) Provisional() []protocol.TopicConfig {
+	return slices.DeleteFunc(t.All(), func(c protocol.TopicConfig) bool { return !IsProvisional(c.Attributes) })
+}
+
+// Inherit atomically gives provisional topics the attributes that they lack, and returns the changed
+// configs. The error is the save error.
+func (t *Table) Inherit(now time.Time, origins map[string]brokerlist.Origin) (changed []protocol.TopicConfig, err error) {
 	diff, err := t.Update(now, func(tx *tx) error {
-		for name, theirs := range elsewhere {
-			if c, ok := tx.Get(name); ok && theirs != "" && IsCompacted(c.Attributes) == IsCompacted(theirs) {
-				all := supported(theirs).Map()
-				maps.Copy(all, c.Attributes.Map())
-				c.Attributes = protocol.AttributesOf(all)
-				tx.Put(c)
+		for name, theirs := range origins {
+			c, _ := tx.Get(name)
+			if !IsProvisional(c.Attributes) || c.Incarnation != theirs.Incarnation {
+				continue
 			}
+			all := supported(theirs.Attributes).Map()
+			if IsCompacted(c.Attributes) != IsCompacted(theirs.Attributes) {
+				clear(all)
+			}
+			if IsCompacted(theirs.Attributes) && !IsCompacted(c.Attributes) { // its messages are stored without that flag
+				all[attrRetention] = "-1"
+				t.o.Logger.Warn("a topic is compacted only in other broker groups, and gets unlimited retention here: "+
+					"consume it, and create it again as a compacted one", "topic", name)
+			}
+			maps.Copy(all, c.Attributes.Map())
+			c.Attributes = Marked(protocol.AttributesOf(all), theirs.Provisional)
+			tx.Put(c)
 		}
 		return nil
 	})
@@ -28,7 +66,7 @@ func (t *Table) Inherit(now time.Time, elsewhere map[string]protocol.Attributes)
 }
 
 // elsewhere calls Options.Elsewhere for the missing topics. Retry topics follow the broker's settings.
-func (t *Table) elsewhere(configs ...protocol.TopicConfig) map[string]protocol.Attributes {
+func (t *Table) elsewhere(configs ...protocol.TopicConfig) map[string]brokerlist.Origin {
 	var names []string
 	for _, c := range configs {
 		if _, ok := t.Get(c.Name); !ok && !message.IsRetryTopic(c.Name) {
@@ -38,9 +76,41 @@ func (t *Table) elsewhere(configs ...protocol.TopicConfig) map[string]protocol.A
 	if len(names) == 0 || t.o.Elsewhere == nil {
 		return nil
 	}
+	return t.lookUp(names)
+}
+
+// lookUpAgain follows the creation of topics from first. Admin changes a topic, and then looks for the groups that have
+// got it meanwhile. So either it finds this one, or this look-up finds the change.
+func (t *Table) lookUpAgain(now time.Time, first map[string]brokerlist.Origin) {
+	maps.DeleteFunc(first, func(_ string, origin brokerlist.Origin) bool { return !origin.Found })
+	if len(first) == 0 {
+		return
+	}
+	second := t.lookUp(slices.Collect(maps.Keys(first)))
+	_, err := t.Update(now, func(tx *tx) error {
+		for name, theirs := range second {
+			c, ok := tx.Get(name)
+			unchanged := ok && Marked(c.Attributes, false) == Marked(first[name].Attributes, false)
+			if unchanged && theirs.Found && IsCompacted(c.Attributes) == IsCompacted(theirs.Attributes) {
+				c.Attributes = theirs.Attributes
+				tx.Put(c)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.o.Logger.Error("a new topic may lack the last change of its attributes: repeat it", "err", err)
+	}
+}
+
+func (t *Table) lookUp(names []string) map[string]brokerlist.Origin {
 	found := t.o.Elsewhere(names)
-	for name, theirs := range found {
-		found[name] = supported(theirs)
+	for name, origin := range found {
+		if origin.Attributes = supported(origin.Attributes); origin.CompactedAt != "" {
+			origin.Attributes = cmp.Or(origin.Attributes, Compacted)
+		}
+		origin.Attributes = Marked(origin.Attributes, origin.Provisional)
+		found[name] = origin
 	}
 	return found
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -34,9 +35,9 @@ type Options struct {
 	DefaultQueues int     // queues of the template; 0 = 8
 	Logger        *slog.Logger
 
-	// Elsewhere, if not nil, returns the attributes of those topics that other broker groups have.
+	// Elsewhere, if not nil, returns what other broker groups know of topics.
 	// It is called without a lock before a request creates topics here, and may block.
-	Elsewhere func(names []string) map[string]protocol.Attributes
+	Elsewhere func(names []string) map[string]brokerlist.Origin
 
 	NewIncarnation func() string // returns that of a created topic; nil = topics have none
 }
@@ -67,7 +68,7 @@ func format() statefile.Format[protocol.TopicConfig] {
 // Open loads the table and adds the boot topics. See statefile.OpenTable for a corrupt file.
 // An illegal cluster or broker name is an error.
 func Open(now time.Time, o Options) (_ *Table, err error) {
-	o.DefaultQueues = cmp.Or(o.DefaultQueues, DefaultQueues)
+	o.DefaultQueues, o.Logger = cmp.Or(o.DefaultQueues, DefaultQueues), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.NewIncarnation == nil {
 		o.NewIncarnation = func() string { return "" }
 	}
@@ -235,7 +236,7 @@ func (t *Table) Put(now time.Time, configs ...protocol.TopicConfig) (changed boo
 	diff, err := t.Update(now, func(tx *tx) (err error) {
 		for _, c := range configs {
 			old, exists := tx.Get(c.Name)
-			if theirs, ok := elsewhere[c.Name]; ok && !exists {
+			if theirs := elsewhere[c.Name].Attributes; theirs != "" && !exists {
 				old.Attributes, c.Attributes = applyRemovals(theirs, c.Attributes)
 			}
 			if c.Attributes, err = alter(c.Name, old.Attributes, c.Attributes, !exists); err != nil {
@@ -257,7 +258,8 @@ func (t *Table) Put(now time.Time, configs ...protocol.TopicConfig) (changed boo
 // queue. Java: TopicConfigManager.createTopicInSendMessageMethod.
 //
 // Errors: TopicNotExist without a template, InvalidParameter for an illegal name or no
-// queues, NoPermission for a reserved name, or the save error.
+// queues, NoPermission for a reserved name, ServiceNotAvailable for a compacted topic of a stopped
+// broker group, or the save error.
 //
 // Differs: RocketMQ creates an unusable topic if the client requests 0 queues.
 func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueues int) (config protocol.TopicConfig, created bool, err error) {
@@ -272,11 +274,16 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 			"topic[%s] is reserved for the system, and a send cannot create it; send to another topic", name)
 	}
 	elsewhere := t.elsewhere(protocol.TopicConfig{Name: name})
+	origin := elsewhere[name]
+	if origin.CompactedAt != "" { // the keys would move
+		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.ServiceNotAvailable,
+			"topic[%s] is compacted, and its broker group %s is stopped: start it, or remove it with Admin.RemoveBroker", name, origin.CompactedAt)
+	}
 	diff, err := t.Update(now, func(tx *tx) (err error) {
 		var exists bool
 		if config, exists = tx.Get(name); !exists {
 			config, err = t.fromTemplate(name, defaultTopic, clientQueues)
-			config.Attributes = elsewhere[name]
+			config.Attributes = origin.Attributes
 			config.Incarnation = t.o.NewIncarnation()
 		}
 		tx.Put(config)
@@ -285,6 +292,7 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 	if err != nil {
 		return protocol.TopicConfig{}, false, err
 	}
+	t.lookUpAgain(now, elsewhere)
 	return config, diff.Changed(), nil
 }
 
@@ -336,13 +344,14 @@ func (t *Table) Make(now time.Time, configs ...protocol.TopicConfig) (created bo
 	diff, err := t.Update(now, func(tx *tx) error {
 		for _, c := range configs {
 			if _, ok := tx.Get(c.Name); !ok {
-				c.Attributes = cmp.Or(c.Attributes, elsewhere[c.Name])
+				c.Attributes = cmp.Or(c.Attributes, elsewhere[c.Name].Attributes)
 				c.Incarnation = t.o.NewIncarnation()
 				tx.Put(c)
 			}
 		}
 		return nil
 	})
+	t.lookUpAgain(now, elsewhere)
 	return diff.Changed(), err
 }
 
@@ -360,10 +369,10 @@ func (t *Table) SetIncarnation(name, incarnation string) error {
 	return err
 }
 
-// WithoutIncarnations clears the incarnations of configs that leave the broker group.
-func WithoutIncarnations(configs []protocol.TopicConfig) []protocol.TopicConfig {
-	for i := range configs {
-		configs[i].Incarnation = ""
+// ForOthers removes from configs what stays in the broker group: the incarnation, and the mark of a provisional topic.
+func ForOthers(configs ...protocol.TopicConfig) []protocol.TopicConfig {
+	for i, c := range configs {
+		configs[i].Incarnation, configs[i].Attributes = "", Marked(c.Attributes, false)
 	}
 	return configs
 }
