@@ -255,8 +255,7 @@ func TestAnElectionCausesNoWarningOfAReplacedBroker(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var log lockedBuffer
 		c := run(t, pocketmq.ClusterConfig{Groups: trio(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
-		_, err := c.WaitInSync(t.Context(), "broker-a")
-		require.NoError(t, err)
+		time.Sleep(time.Minute) // the slaves register with the master's epoch
 		c.Network().Delay("broker-a/1", "ns-0", 100*time.Millisecond)
 		require.NoError(t, c.Elect(t.Context(), "broker-a", 1))
 		assert.NotContains(t, log.String(), "has replaced a connected one")

@@ -15,10 +15,12 @@ import (
 
 // siblingSettings is the hook of catchup.Broker.Siblings.
 func (b *Broker) siblingSettings(known brokerlist.List, want catchup.Wanted) (sources []catchup.Source) {
-	for _, other := range settingsSources(b.cluster()) {
-		if other.env.Name == b.env.Name {
-			continue
-		}
+	members := slices.DeleteFunc(slices.Clone(b.cluster()), func(other *Broker) bool { return other.env.Name == b.env.Name })
+	slices.SortFunc(members, func(a, b *Broker) int { // the one with the latest tables stands for its group
+		return cmp.Or(cmp.Compare(a.env.Name, b.env.Name), cmp.Compare(b.meta.Groups.Revision(), a.meta.Groups.Revision()),
+			cmp.Compare(b.meta.Topics.Revision(), a.meta.Topics.Revision()), cmp.Compare(a.env.ID, b.env.ID))
+	})
+	for _, other := range slices.CompactFunc(members, func(a, b *Broker) bool { return a.env.Name == b.env.Name }) {
 		src := catchup.Source{Name: other.env.Name, Stopped: other.stopped(), Entry: other.listEntry(known), Attributes: map[string]protocol.Attributes{}}
 		for _, name := range want.Topics {
 			if c, ok := other.meta.Topics.Stored(name); ok {
@@ -54,24 +56,6 @@ func (b *Broker) listEntry(known brokerlist.List) brokerlist.Entry {
 		}
 	}
 	return known[b.env.Name]
-}
-
-// settingsSources returns the member of each broker group that has the latest
-// tables. Stopped brokers come last, because they may have missed changes.
-func settingsSources(brokers []*Broker) (ordered []*Broker) {
-	sorted := slices.SortedFunc(slices.Values(brokers), func(a, b *Broker) int {
-		return cmp.Or(cmp.Compare(a.env.Name, b.env.Name), cmp.Compare(b.meta.Groups.Revision(), a.meta.Groups.Revision()),
-			cmp.Compare(b.meta.Topics.Revision(), a.meta.Topics.Revision()), cmp.Compare(a.env.ID, b.env.ID))
-	})
-	sources := slices.CompactFunc(sorted, func(a, b *Broker) bool { return a.env.Name == b.env.Name })
-	for _, stopped := range []bool{false, true} {
-		for _, b := range sources {
-			if stopped == b.stopped() {
-				ordered = append(ordered, b)
-			}
-		}
-	}
-	return ordered
 }
 
 // Readers collects the consumers and the queues in which they may hold an offset, for the empty brokers

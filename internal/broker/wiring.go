@@ -30,6 +30,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/chaos"
@@ -145,9 +146,11 @@ func (b *Broker) wireCore() error {
 			b.pull.GroupChanged(group)
 			b.pop.GroupChanged(group)
 		},
-		Missed:      func(group, topic string, messages int64) { b.retention.Missed(group, topic, messages) },
-		Provisional: b.catchUp.TopicIsProvisional,
+		Missed: func(group, topic string, messages int64) { b.retention.Missed(group, topic, messages) },
 		TopicChanged: func(topic string) {
+			if c, _ := tables.Topics.Stored(topic); topics.IsProvisional(c.Attributes) {
+				b.catchUp.Wake()
+			}
 			if b.serving.Load() {
 				b.clients.TopicChanged(topic)
 			}

@@ -101,6 +101,7 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 	if err := s.reconfigure(ctx, s.List()[key].Changes); err != nil {
 		return err
 	}
+	s.rescan.Store(true) // the config may have created topics again
 	s.update(func() { s.applying = true })
 	_ = s.publish(ctx, &protocol.MergeBrokerListRequest{List: s.merge(applied)}) // the next registration repeats it
 	s.broker.Register(ctx, time.Now())                                           // with the topics that were deleted and created again

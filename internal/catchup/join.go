@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -137,12 +136,6 @@ func (s *Service) GroupsNotCopied() string {
 	return strings.Join(s.uncopied(item{}), ";")
 }
 
-// TopicIsProvisional follows the creation or arrival of a provisional topic. It does not block.
-func (s *Service) TopicIsProvisional() {
-	s.rescan.Store(true)
-	node.Signal(s.wake)
-}
-
 // join makes one attempt at the copy, and reports whether another one is due after a pause.
 func (s *Service) join(ctx context.Context) (again bool) {
 	master, _ := s.broker.Role()
@@ -180,6 +173,10 @@ func (s *Service) join(ctx context.Context) (again bool) {
 // provisional returns the topics whose attributes are to be copied now, and whether others must wait. The list
 // is read after the topics, so it has every group that could have had them at their creation.
 func (s *Service) provisional(ctx context.Context) (topics []protocol.TopicConfig, wait bool) {
+	if s.broker.AwaitsLog() != nil { // the tables that it restores replace these
+		s.rescan.Store(true)
+		return nil, true
+	}
 	if !s.rescan.Swap(false) {
 		return nil, false
 	}
@@ -187,9 +184,6 @@ func (s *Service) provisional(ctx context.Context) (topics []protocol.TopicConfi
 		return nil, false
 	}
 	s.rescan.Store(true)
-	if s.broker.AwaitsLog() != nil { // the tables that it restores replace these
-		return nil, true
-	}
 	if slices.ContainsFunc(topics, func(c protocol.TopicConfig) bool { return !s.listedFor[itemOf(c)] }) && !s.refreshed(ctx) {
 		return nil, true
 	}
@@ -251,7 +245,7 @@ func (s *Service) copySettings(ctx context.Context, withGroups bool, topics []pr
 	remote, readErr := readSources(want, list, func(visit Visitor) error {
 		return s.visitListed(ctx, func(key string) bool { return slices.Contains(missing, key) && s.isElsewhere(key) }, visit)
 	})
-	sources := append(s.broker.Siblings(list, want), remote...)
+	sources := append(s.siblings(list, want), remote...)
 	unread := func(it item) (keys []string, among []Source) {
 		keys = s.uncopied(it)
 		return keys, slices.DeleteFunc(slices.Clone(sources), func(src Source) bool { return !slices.Contains(keys, src.Name) })

@@ -55,7 +55,7 @@ type Broker struct {
 	Provisional    func() []protocol.TopicConfig // returns the topics that have yet to copy their attributes
 	// Reconfigure applies the config to a topic again, or to a consumer group's subscription of it; "" = all of those.
 	Reconfigure func(topic, group string) error
-	// Siblings returns the settings of the other groups in its Cluster, the stopped ones last.
+	// Siblings returns the settings of the other groups in its Cluster, sorted by name.
 	Siblings func(known brokerlist.List, want Wanted) []Source
 	// Inherit takes the settings that it lacks. The first ones of a consumer group win.
 	Inherit func(context.Context, []protocol.GroupConfig, map[string]brokerlist.Origin) error
@@ -146,8 +146,8 @@ func (s *Service) Start(ctx context.Context) {
 	_ = s.Await(ctx, "", node.MasterOnly) // requests wait too
 }
 
-// Wake follows a change of the broker's role.
-func (s *Service) Wake() { s.update(func() {}) }
+// Wake follows a change of the broker's role, or the creation of a provisional topic. It does not block.
+func (s *Service) Wake() { s.update(func() { s.rescan.Store(true) }) }
 
 // List returns the broker's copy, also after the broker has stopped.
 func (s *Service) List() brokerlist.List {

@@ -36,7 +36,7 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 	defer cancel()
 	current := s.refreshed(ctx)
 	want, list := Wanted{Topics: topics}, s.List()
-	sources := s.broker.Siblings(list, want)
+	sources := s.siblings(list, want)
 	isRunning := func(key string) bool {
 		return slices.ContainsFunc(sources, func(src Source) bool { return src.Name == key && !src.Stopped })
 	}
@@ -64,6 +64,19 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 		origins[topic] = origin
 	}
 	return origins
+}
+
+// siblings is Broker.Siblings with the stopped groups last, because they may have missed changes.
+func (s *Service) siblings(list brokerlist.List, want Wanted) []Source {
+	var running, stopped []Source
+	for _, src := range s.broker.Siblings(list, want) {
+		if src.Stopped {
+			stopped = append(stopped, src)
+		} else {
+			running = append(running, src)
+		}
+	}
+	return append(running, stopped...)
 }
 
 func hasSource(sources []Source, name string) bool {

@@ -41,7 +41,6 @@ func (m *Metadata) replicated() bool { return m.storage.Store().LastEpoch() > 0 
 // touchTopic follows a request for a topic, also one that changed nothing.
 func (m *Metadata) touchTopic(name string) {
 	m.hooks.TopicChanged(name)
-	m.noteProvisional(name)
 	m.Topics.Touch(name)
 }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -38,11 +37,4 @@ func (m *Metadata) Inherit(groups []protocol.GroupConfig, theirs map[string]brok
 	configs, topicsErr := m.Topics.Inherit(time.Now(), theirs)
 	m.notify(applied{topics: configs, groups: changed})
 	return errors.Join(groupsErr, topicsErr)
-}
-
-// noteProvisional follows a change of a topic.
-func (m *Metadata) noteProvisional(name string) {
-	if c, _ := m.Topics.Stored(name); topics.IsProvisional(c.Attributes) {
-		m.hooks.Provisional()
-	}
 }

@@ -117,7 +117,6 @@ func (a *Machine) saveSoon() {
 func (m *Metadata) notify(a applied) {
 	for _, topic := range a.topics {
 		m.TopicChanged(topic.Name, topic.ReadQueues)
-		m.noteProvisional(topic.Name)
 		m.unregistered.Store(true)
 	}
 	for _, group := range a.groups {

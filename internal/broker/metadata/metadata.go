@@ -89,7 +89,6 @@ type Hooks struct {
 	QueueChanged func(topic string, queue int) // its topic changed, or a group was reset in it
 	GroupChanged func(group string)            // its settings changed
 	TopicChanged func(topic string)            // or created, or deleted
-	Provisional  func()                        // such a topic was created or has arrived
 	TopicDropped func(topic string)
 	// Missed reports messages that were deleted before a group's first offset arrived from a slave.
 	Missed func(group, topic string, messages int64)

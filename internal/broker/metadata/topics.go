@@ -79,17 +79,15 @@ func (m *Metadata) applyConfig(match func(topic, group string) bool) error {
 	}
 	configs = slices.DeleteFunc(configs, func(c protocol.TopicConfig) bool { return !match(c.Name, "") })
 	for i, c := range configs {
-		name, n := c.Name, c.WriteQueues
 		configs[i].Attributes = topics.Marked(c.Attributes, !m.cfg.NewCluster)
-		if had, _ := m.Topics.Get(name); max(had.ReadQueues, had.WriteQueues) > n {
+		if had, _ := m.Topics.Get(c.Name); max(had.ReadQueues, had.WriteQueues) > c.WriteQueues {
 			m.env.Log.Warn("a topic keeps more queues than are configured: use Admin.UpdateTopic to reduce them",
-				"topic", name, "readQueues", had.ReadQueues, "writeQueues", had.WriteQueues, "configured", n)
+				"topic", c.Name, "readQueues", had.ReadQueues, "writeQueues", had.WriteQueues, "configured", c.WriteQueues)
 		}
 	}
 	if _, err := m.Topics.Ensure(time.Now(), configs...); err != nil {
 		return err
 	}
-	m.hooks.Provisional()
 	if err := m.declareSubscriptions(match); err != nil {
 		return err
 	}

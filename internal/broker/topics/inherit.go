@@ -47,11 +47,10 @@ func (t *Table) Inherit(now time.Time, origins map[string]brokerlist.Origin) (ch
 			if !IsProvisional(c.Attributes) || c.Incarnation != theirs.Incarnation {
 				continue
 			}
-			all := supported(theirs.Attributes).Map()
-			if IsCompacted(c.Attributes) != IsCompacted(theirs.Attributes) {
-				clear(all)
-			}
-			if IsCompacted(theirs.Attributes) && !IsCompacted(c.Attributes) { // its messages are stored without that flag
+			all := make(map[string]string)
+			if IsCompacted(c.Attributes) == IsCompacted(theirs.Attributes) {
+				all = supported(theirs.Attributes).Map()
+			} else if IsCompacted(theirs.Attributes) { // its messages are stored without that flag
 				all[attrRetention] = "-1"
 				t.o.Logger.Warn("a topic is compacted only in other broker groups, and gets unlimited retention here: "+
 					"consume it, and create it again as a compacted one", "topic", name)
@@ -65,7 +64,7 @@ func (t *Table) Inherit(now time.Time, origins map[string]brokerlist.Origin) (ch
 	return diff.Put, err
 }
 
-// elsewhere calls Options.Elsewhere for the missing topics. Retry topics follow the broker's settings.
+// elsewhere is lookUp for the missing topics. Retry topics follow the broker's settings.
 func (t *Table) elsewhere(configs ...protocol.TopicConfig) map[string]brokerlist.Origin {
 	var names []string
 	for _, c := range configs {
@@ -73,37 +72,14 @@ func (t *Table) elsewhere(configs ...protocol.TopicConfig) map[string]brokerlist
 			names = append(names, c.Name)
 		}
 	}
-	if len(names) == 0 || t.o.Elsewhere == nil {
-		return nil
-	}
 	return t.lookUp(names)
 }
 
-// lookUpAgain follows the creation of topics from first. Admin changes a topic, and then looks for the groups that have
-// got it meanwhile. So either it finds this one, or this look-up finds the change.
-func (t *Table) lookUpAgain(now time.Time, first map[string]brokerlist.Origin) {
-	maps.DeleteFunc(first, func(_ string, origin brokerlist.Origin) bool { return !origin.Found })
-	if len(first) == 0 {
-		return
-	}
-	second := t.lookUp(slices.Collect(maps.Keys(first)))
-	_, err := t.Update(now, func(tx *tx) error {
-		for name, theirs := range second {
-			c, ok := tx.Get(name)
-			unchanged := ok && Marked(c.Attributes, false) == Marked(first[name].Attributes, false)
-			if unchanged && theirs.Found && IsCompacted(c.Attributes) == IsCompacted(theirs.Attributes) {
-				c.Attributes = theirs.Attributes
-				tx.Put(c)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.o.Logger.Error("a new topic may lack the last change of its attributes: repeat it", "err", err)
-	}
-}
-
+// lookUp returns the result of Options.Elsewhere with the attributes to store.
 func (t *Table) lookUp(names []string) map[string]brokerlist.Origin {
+	if len(names) == 0 || t.o.Elsewhere == nil {
+		return nil
+	}
 	found := t.o.Elsewhere(names)
 	for name, origin := range found {
 		if origin.Attributes = supported(origin.Attributes); origin.CompactedAt != "" {
@@ -113,6 +89,25 @@ func (t *Table) lookUp(names []string) map[string]brokerlist.Origin {
 		found[name] = origin
 	}
 	return found
+}
+
+// lookUpAgain follows the creation of topics from first. Admin changes a topic, and then looks for the groups that have
+// got it meanwhile. So either it finds this one, or this look-up finds the change.
+func (t *Table) lookUpAgain(now time.Time, first map[string]brokerlist.Origin) {
+	maps.DeleteFunc(first, func(_ string, origin brokerlist.Origin) bool { return !origin.Found })
+	for name, theirs := range t.lookUp(slices.Collect(maps.Keys(first))) {
+		if _, err := t.Update(now, func(tx *tx) error {
+			c, ok := tx.Get(name)
+			unchanged := ok && Marked(c.Attributes, false) == Marked(first[name].Attributes, false)
+			if unchanged && theirs.Found && IsCompacted(c.Attributes) == IsCompacted(theirs.Attributes) {
+				c.Attributes = theirs.Attributes
+				tx.Put(c)
+			}
+			return nil
+		}); err != nil {
+			t.o.Logger.Error("a new topic may lack the last change of its attributes: repeat it", "topic", name, "err", err)
+		}
+	}
 }
 
 // supported drops the attributes that only RocketMQ's brokers have.
