@@ -33,7 +33,8 @@ func (a *Admin) StoppedBrokers(ctx context.Context) ([]string, error) {
 // RemoveBroker removes a stopped broker group from the cluster, with the changes that wait for it.
 // Backups, resets and tables then work without it. Its directories stay. If it starts again, it
 // rejoins without those changes. For a running group, the call discards the changes of accounts that
-// wait for its stopped slaves. With an ACL it needs an administrator.
+// wait for its stopped slaves. With an ACL it needs an administrator. New topics that have waited for
+// the group's retention then follow that of their broker.
 //
 // Errors: ErrIllegalOperation while the group runs; ErrNotFound; ErrNotSupported from RocketMQ's name
 // server; ErrUnreachable unless every name server responds. The call may be repeated.

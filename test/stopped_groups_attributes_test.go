@@ -261,3 +261,37 @@ func TestAnElectionCausesNoWarningOfAReplacedBroker(t *testing.T) {
 		assert.NotContains(t, log.String(), "has replaced a connected one")
 	})
 }
+
+func TestARestoredClusterKnowsTheGroupsOfOtherProcesses(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, dir, copied := t.Context(), t.TempDir(), filepath.Join(t.TempDir(), "copy")
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("b")})
+		a := startOutside(t, c, "a", dir)
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		require.NoError(t, c.Backup(ctx, copied))
+		require.NoError(t, a.Close())
+		stop(t, c)
+
+		c = run(t, pocketmq.ClusterConfig{Dir: copied, Groups: groups("b")})
+		assert.Equal(t, []string{"a"}, stoppedBrokers(t, c))
+		require.NoError(t, callAs(t, c.Transport(), c.Master("b"), acl.Credentials{}, firstSend()))
+		startOutside(t, c, "a", dir)
+		time.Sleep(time.Minute)
+		assert.Equal(t, map[string]time.Duration{"a": time.Hour, "b": time.Hour}, retentionsOf(t, c, "U"))
+	})
+}
+
+func TestAMasterWarnsOfAGroupThatWasRemovedBeforeItWasRead(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var log lockedBuffer
+		p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { p.config.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		p.stop("a")
+		require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, firstSend()))
+		p.stop("b")
+		require.NoError(t, p.admin.RemoveBroker(t.Context(), "a"))
+		p.start("b")
+		time.Sleep(time.Minute)
+		assert.Regexp(t, `removed before its settings were copied.* removed=a topics=\[U\]`, log.String())
+	})
+}

@@ -72,8 +72,9 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 	if err != nil {
 		return err
 	}
+	_, behind, _ := a.listGroups(ctx) // they have the deferred change; after an error, editTopic waits for them
 	joined = slices.DeleteFunc(joined, func(m master) bool {
-		return slices.ContainsFunc(masters, func(old master) bool { return old.name == m.name })
+		return slices.ContainsFunc(behind, named(m.name)) || slices.ContainsFunc(masters, func(old master) bool { return old.name == m.name })
 	})
 	return a.editTopic(ctx, partial, joined, all, false, edit)
 }

@@ -24,7 +24,7 @@ func (b *Broker) siblingSettings(known brokerlist.List, want catchup.Wanted) (so
 		src := catchup.Source{Name: other.env.Name, Stopped: other.stopped(), Entry: other.listEntry(known), Attributes: map[string]protocol.Attributes{}}
 		for _, name := range want.Topics {
 			if c, ok := other.meta.Topics.Stored(name); ok {
-				src.Attributes[name] = topics.Marked(c.Attributes, false)
+				src.Attributes[name] = topics.Marked(c.Attributes, "")
 			}
 		}
 		if want.Groups {

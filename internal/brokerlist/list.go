@@ -51,12 +51,19 @@ type State struct {
 	Left      int64          `json:"left,omitempty"`      // when it did, in Unix milliseconds
 }
 
+// AttrProvisional marks a topic that has yet to copy its attributes. It is stored and replicated with the topic, and no
+// request can set it. Its value names the broker groups to read, separated by ";", or is Unknown.
+const (
+	AttrProvisional = "pocketmq.provisional"
+	Unknown         = "?"
+)
+
 // Origin is what other broker groups know of a new topic.
 type Origin struct {
 	Incarnation string // of the new topic, once it exists
 	Attributes  protocol.Attributes
 	Found       bool   // a group that was read has the topic
-	Provisional bool   // a group that may have the topic was not read
+	Unread      string // the groups that may have the topic and were not read, as in AttrProvisional
 	CompactedAt string // a stopped group that has it as a compacted topic
 }
 

@@ -26,7 +26,7 @@ const maxJoinPause = 5 * time.Second
 // encoding is part of the storage format.
 type joining struct {
 	Groups bool `json:"groups,omitempty"` // the settings of consumer groups, for a new broker group
-	// From has the groups that a backup had yet to copy from. A backup holds no list, so the broker lists them.
+	// From has the groups outside the Cluster of a backup. A backup holds no list, so the broker lists them.
 	From []string `json:"from,omitempty"`
 }
 
@@ -108,15 +108,10 @@ func (s *Service) saveJoining(j joining) bool {
 
 // BackupFiles returns, by name, what a backup of the broker needs in Config.RestoredDir.
 func (s *Service) BackupFiles() map[string][]byte {
-	j := joining{Groups: s.lacksGroups()}
-	items := []item{}
-	if j.Groups {
-		items = append(items, item{})
-	}
-	for _, c := range s.broker.Provisional() {
-		items = append(items, itemOf(c))
-	}
-	if j.From = s.uncopied(items...); j.isDone() {
+	j, list := joining{Groups: s.lacksGroups()}, s.List()
+	siblings := s.broker.Siblings(list, Wanted{})
+	j.From = slices.DeleteFunc(s.others(list), func(key string) bool { return hasSource(siblings, key) || !list[key].CatchesUp })
+	if j.isDone() {
 		return nil
 	}
 	return map[string][]byte{JoiningFile("", s.env.Name): statefile.Seal(j.encode())}
@@ -151,7 +146,6 @@ func (s *Service) join(ctx context.Context) (again bool) {
 		s.missing = nil
 		return !s.saveJoining(j) || wait
 	}
-	s.warnOfRemovals()
 	err := s.copySettings(ctx, j.Groups, topics)
 	if j.Groups = j.Groups && len(s.uncopied(item{})) > 0; len(s.missing) == 0 && err == nil && !wait {
 		j = joining{}
@@ -195,11 +189,21 @@ func (s *Service) provisional(ctx context.Context) (topics []protocol.TopicConfi
 }
 
 // warnOfRemovals reports the groups that an operator has removed before they were read.
-func (s *Service) warnOfRemovals() {
-	list := s.List()
-	if removed := slices.DeleteFunc(slices.Clone(s.missing), func(key string) bool { return !list[key].Removed }); len(removed) > 0 {
-		s.env.Log.Warn("a broker group was removed before its settings were copied: check the retention of new topics, and the consumer groups",
-			"brokers", removed)
+func (s *Service) warnOfRemovals(topics []protocol.TopicConfig) {
+	list, waiting := s.List(), make(map[string][]string) // topics by broker group
+	for _, key := range s.missing {
+		waiting[key] = nil
+	}
+	for _, c := range topics {
+		for key := range strings.SplitSeq(c.Attributes.Map()[brokerlist.AttrProvisional], ";") {
+			waiting[key] = append(waiting[key], c.Name)
+		}
+	}
+	for key, names := range waiting {
+		if list[key].Removed {
+			s.env.Log.Warn("a broker group was removed before its settings were copied: check the retention of these topics, and the consumer groups",
+				"removed", key, "topics", names[:min(len(names), 10)], "count", len(names))
+		}
 	}
 }
 
@@ -261,11 +265,13 @@ func (s *Service) copySettings(ctx context.Context, withGroups bool, topics []pr
 	for _, c := range topics {
 		keys, among := unread(itemOf(c))
 		attributes, complete := attributesOf(c.Name, among)
-		origins[c.Name] = brokerlist.Origin{Incarnation: c.Incarnation, Attributes: attributes, Provisional: len(complete) < len(keys)}
+		keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(complete, key) })
+		origins[c.Name] = brokerlist.Origin{Incarnation: c.Incarnation, Attributes: attributes, Unread: strings.Join(keys, ";")}
 		read[itemOf(c)] = complete
 	}
 	err := s.broker.Inherit(ctx, groups, origins)
 	if err == nil {
+		s.warnOfRemovals(topics)
 		s.mu.Lock()
 		for it := range read {
 			read[it] = append(read[it], s.copiedFrom[it]...)

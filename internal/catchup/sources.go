@@ -1,10 +1,12 @@
 package catchup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
@@ -52,14 +54,20 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 	origins := make(map[string]brokerlist.Origin)
 	for _, topic := range topics {
 		attributes, read := attributesOf(topic, sources)
-		origin := brokerlist.Origin{Attributes: attributes, Provisional: !current}
+		origin := brokerlist.Origin{Attributes: attributes}
+		var unread []string
 		origin.Found = slices.ContainsFunc(sources, func(src Source) bool { _, has := src.Attributes[topic]; return has })
 		for _, key := range s.others(list) {
 			e := list[key]
-			origin.Provisional = origin.Provisional || e.MayHave(topic) && !slices.Contains(read, key)
+			if e.MayHave(topic) && !slices.Contains(read, key) {
+				unread = append(unread, key)
+			}
 			if e.Compacted[topic] > 0 && !e.Deletes(topic) && !isRunning(key) {
 				origin.CompactedAt = key
 			}
+		}
+		if origin.Unread = strings.Join(unread, ";"); !current {
+			origin.Unread = cmp.Or(origin.Unread, brokerlist.Unknown)
 		}
 		origins[topic] = origin
 	}

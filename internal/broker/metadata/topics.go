@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -79,7 +80,9 @@ func (m *Metadata) applyConfig(match func(topic, group string) bool) error {
 	}
 	configs = slices.DeleteFunc(configs, func(c protocol.TopicConfig) bool { return !match(c.Name, "") })
 	for i, c := range configs {
-		configs[i].Attributes = topics.Marked(c.Attributes, !m.cfg.NewCluster)
+		if !m.cfg.NewCluster {
+			configs[i].Attributes = topics.Marked(c.Attributes, brokerlist.Unknown)
+		}
 		if had, _ := m.Topics.Get(c.Name); max(had.ReadQueues, had.WriteQueues) > c.WriteQueues {
 			m.env.Log.Warn("a topic keeps more queues than are configured: use Admin.UpdateTopic to reduce them",
 				"topic", c.Name, "readQueues", had.ReadQueues, "writeQueues", had.WriteQueues, "configured", c.WriteQueues)

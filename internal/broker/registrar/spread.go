@@ -101,8 +101,7 @@ func (r *Registrar) SpreadAgain(ctx context.Context) {
 // hasChanged reports whether a topic was changed or deleted since its creation.
 func (r *Registrar) hasChanged(t *autoTopic) bool {
 	config, _ := r.cfg.Topics.Get(t.name)
-	config.Attributes = topics.Marked(config.Attributes, topics.IsProvisional(t.config.Attributes))
-	return config != t.config
+	return config.Incarnation != t.config.Incarnation || topics.ForOthers(config)[0] != topics.ForOthers(t.config)[0]
 }
 
 // announceTopics gives a name server the whole routes of the pending topics among

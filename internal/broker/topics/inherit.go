@@ -12,23 +12,19 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// attrProvisional marks a topic that has yet to copy its attributes from another broker group. It is
-// stored and replicated with the topic. No request can set it.
-const attrProvisional = "pocketmq.provisional"
-
-// IsProvisional reports whether a topic's stored attributes have that mark.
+// IsProvisional reports whether a topic's stored attributes have the mark brokerlist.AttrProvisional.
 func IsProvisional(a protocol.Attributes) bool {
-	return strings.Contains(string(a), `"`+attrProvisional+`":`)
+	return strings.Contains(string(a), `"`+brokerlist.AttrProvisional+`":`)
 }
 
-// Marked returns stored attributes with or without the mark.
-func Marked(a protocol.Attributes, provisional bool) protocol.Attributes {
-	if IsProvisional(a) == provisional {
+// Marked returns stored attributes with that mark; "" = without it.
+func Marked(a protocol.Attributes, unread string) protocol.Attributes {
+	if unread == "" && !IsProvisional(a) {
 		return a
 	}
 	all := a.Map()
-	if all[attrProvisional] = "true"; !provisional {
-		delete(all, attrProvisional)
+	if all[brokerlist.AttrProvisional] = unread; unread == "" {
+		delete(all, brokerlist.AttrProvisional)
 	}
 	return protocol.AttributesOf(all)
 }
@@ -52,11 +48,11 @@ func (t *Table) Inherit(now time.Time, origins map[string]brokerlist.Origin) (ch
 				all = supported(theirs.Attributes).Map()
 			} else if IsCompacted(theirs.Attributes) { // its messages are stored without that flag
 				all[attrRetention] = "-1"
-				t.o.Logger.Warn("a topic is compacted only in other broker groups, and gets unlimited retention here: "+
+				t.o.Logger.Warn("a topic is compacted only in other broker groups, so its retention here is unlimited unless it has one: "+
 					"consume it, and create it again as a compacted one", "topic", name)
 			}
 			maps.Copy(all, c.Attributes.Map())
-			c.Attributes = Marked(protocol.AttributesOf(all), theirs.Provisional)
+			c.Attributes = Marked(protocol.AttributesOf(all), theirs.Unread)
 			tx.Put(c)
 		}
 		return nil
@@ -85,7 +81,7 @@ func (t *Table) lookUp(names []string) map[string]brokerlist.Origin {
 		if origin.Attributes = supported(origin.Attributes); origin.CompactedAt != "" {
 			origin.Attributes = cmp.Or(origin.Attributes, Compacted)
 		}
-		origin.Attributes = Marked(origin.Attributes, origin.Provisional)
+		origin.Attributes = Marked(origin.Attributes, origin.Unread)
 		found[name] = origin
 	}
 	return found
@@ -98,7 +94,7 @@ func (t *Table) lookUpAgain(now time.Time, first map[string]brokerlist.Origin) {
 	for name, theirs := range t.lookUp(slices.Collect(maps.Keys(first))) {
 		if _, err := t.Update(now, func(tx *tx) error {
 			c, ok := tx.Get(name)
-			unchanged := ok && Marked(c.Attributes, false) == Marked(first[name].Attributes, false)
+			unchanged := ok && Marked(c.Attributes, "") == Marked(first[name].Attributes, "")
 			if unchanged && theirs.Found && IsCompacted(c.Attributes) == IsCompacted(theirs.Attributes) {
 				c.Attributes = theirs.Attributes
 				tx.Put(c)

@@ -195,8 +195,10 @@ func (t *Table) Register(now time.Time, conn uint64, r *protocol.RegisterBrokerR
 			return nil, c, protocol.Errorf(protocol.ServiceNotAvailable,
 				"register broker failed: id %d of %s is that of %s, whose state is %d, and later than that of %s, which is %d: it has taken over",
 				r.BrokerID, r.BrokerName, old, e.version.StateVersion, r.Addr, r.Version.StateVersion)
-		} else if e != nil && e.conn != conn && e.version.StateVersion == r.Version.StateVersion && !moved { // two members swap IDs in an election
-			c.Displaced = old
+		} else if e != nil && e.conn != conn && e.version.StateVersion == r.Version.StateVersion {
+			if mayBeElection := moved || r.BrokerID != protocol.MasterID && r.Version.StateVersion > 0; !mayBeElection { // two members swap IDs then
+				c.Displaced = old
+			}
 		}
 	}
 	g.addrs[r.BrokerID] = r.Addr
