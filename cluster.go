@@ -80,9 +80,7 @@ type wiring struct {
 	controller   replication.Controller // nil without failover
 	disk         *store.Disk
 	siblings     func() []*broker.Broker // all brokers of the cluster
-	newGroups    []string                // those that start with it in empty directories
-	newCluster   bool                    // no other broker group is listed
-	inherited    metadata.Inherited
+	firstStart
 }
 
 // clusterLabel is the pprof label that all goroutines of a cluster, and of

@@ -20,16 +20,21 @@ import (
 
 // member is one broker across restarts.
 type member struct {
-	group      string
-	id         int64
-	groupSize  int // members of its group
-	cfg        BrokerConfig
-	disk       store.Disk         // injected disk faults
-	broker     *Broker            // the latest instance
-	started    *Broker            // likewise, even if it did not become routable; only changes of membership use it
-	inherited  metadata.Inherited // by its first instance
-	newGroups  []string           // likewise; see wiring
-	newCluster bool               // likewise
+	group     string
+	id        int64
+	groupSize int // members of its group
+	cfg       BrokerConfig
+	disk      store.Disk // injected disk faults
+	broker    *Broker    // the latest instance
+	started   *Broker    // likewise, even if it did not become routable; only changes of membership use it
+	first     firstStart
+}
+
+// firstStart is what only the first instance of a member gets.
+type firstStart struct {
+	inherited  metadata.Inherited
+	newGroups  []string // the broker groups that start with it in empty directories
+	newCluster bool     // no other broker group is listed
 }
 
 // AddGroup starts another broker group. It returns when the group is routable
@@ -179,12 +184,12 @@ func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup, inherited m
 	if err := c.recordGroups(); err != nil {
 		return err
 	}
-	newCluster := c.listsOnly(newGroups)
+	first := firstStart{inherited: inherited, newGroups: newGroups, newCluster: c.listsOnly(newGroups)}
 	for _, groups := range [][][]*member{stored, added} {
 		eg, ctx := errgroup.WithContext(ctx)
 		for _, members := range groups {
 			for _, m := range members {
-				m.inherited, m.newGroups, m.newCluster = inherited, newGroups, newCluster
+				m.first = first
 			}
 			eg.Go(func() error { return c.startGroup(ctx, c.brokerGroup(members[0].group), members) })
 		}
@@ -219,8 +224,7 @@ func (c *Cluster) startGroup(ctx context.Context, group *controller.Group, membe
 func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) error {
 	m.disk.Release() // the previous instance may have stopped while paused
 	w := c.wire
-	w.inherited, w.newGroups, w.newCluster = m.inherited, m.newGroups, m.newCluster
-	m.inherited, m.newGroups, m.newCluster = metadata.Inherited{}, nil, false
+	w.firstStart, m.first = m.first, firstStart{}
 	w.groupSize, w.disk, w.siblings = m.groupSize, &m.disk, c.listedInstances
 	for id := int64(1); id < int64(m.groupSize) && !slices.Contains(w.newGroups, m.group); id++ {
 		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)

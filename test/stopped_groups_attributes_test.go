@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"log/slog"
+	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -293,5 +294,44 @@ func TestAMasterWarnsOfAGroupThatWasRemovedBeforeItWasRead(t *testing.T) {
 		p.start("b")
 		time.Sleep(time.Minute)
 		assert.Regexp(t, `removed before its settings were copied.* removed=a topics=\[U\]`, log.String())
+	})
+}
+
+func TestANameServerThatRefusesTheListLeavesANewTopicProvisional(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, dir, c := t.Context(), t.TempDir(), run(t, pocketmq.ClusterConfig{Groups: groups("b")})
+		require.NoError(t, startOutside(t, c, "a", dir).Close())
+		time.Sleep(65 * time.Second) // b learns the topics with which it has left, and is between two registrations
+		a := startOutside(t, c, "a", dir)
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		require.NoError(t, a.Close())
+		refusal := c.Inject(pocketmq.Fault{Code: protocol.CodeMergeBrokerList, From: "b", Err: errTrial})
+		require.NoError(t, callAs(t, c.Transport(), c.Master("b"), acl.Credentials{}, firstSend()))
+		time.Sleep(time.Second)
+		require.Positive(t, refusal.Hits())
+		refusal.Remove()
+		startOutside(t, c, "a", dir)
+		time.Sleep(time.Minute)
+		assert.Equal(t, map[string]time.Duration{"a": time.Hour, "b": time.Hour}, retentionsOf(t, c, "U"))
+	})
+}
+
+func TestAProvisionalTopicThatIsRestoredFromASlaveGetsItsAttributes(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), nil)
+		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		p.stop("a")
+		require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, firstSend()))
+		slave := p.startMember("b", 1) // so the log has no record of the topic
+		time.Sleep(time.Minute)
+		require.NoError(t, slave.Close())
+		p.stop("b")
+		require.NoError(t, os.RemoveAll(filepath.Join(p.brokers["b"].Dir(), "config")))
+		p.start("a")
+		p.start("b")
+		time.Sleep(time.Minute)
+		p.startMember("b", 1)
+		time.Sleep(time.Minute)
+		assert.Equal(t, map[string]time.Duration{"a": time.Hour, "b": time.Hour}, p.retentions("U"))
 	})
 }

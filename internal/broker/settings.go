@@ -95,7 +95,7 @@ func (b *Broker) parsePerm(text string) (apply func(), _ error) {
 	}
 	return func() {
 		b.registrar.SetPerm(perm)
-		b.recheckLongPolls()
+		b.recheck()
 		b.meta.RegisterTopics()
 	}, nil
 }

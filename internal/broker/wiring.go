@@ -296,7 +296,7 @@ func (b *Broker) wireLogState() *logstate.Log {
 func (b *Broker) roleHooks(started <-chan struct{}) replication.Hooks {
 	return replication.Hooks{
 		Started:         started,
-		RoleChanged:     b.recheckLongPolls, // they depend on the master's lease
+		Recheck:         b.recheck,
 		Demoted:         b.locks.Clear,
 		HadSlave:        b.catchUp.HadSlave,
 		MasterAnnounced: b.clients.NotifyElected,
@@ -306,8 +306,8 @@ func (b *Broker) roleHooks(started <-chan struct{}) replication.Hooks {
 	}
 }
 
-// recheckLongPolls makes all long polls check the broker's role and permission again.
-func (b *Broker) recheckLongPolls() {
+// recheck makes all long polls check the broker's role and permission again, and a master look for provisional topics.
+func (b *Broker) recheck() {
 	b.waiters.RouseAll()
 	b.pop.RoleChanged()
 	b.catchUp.Wake()

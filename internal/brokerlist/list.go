@@ -78,10 +78,13 @@ func GroupOf(key string) string {
 
 // Decode reads an encoded list. Empty data is an empty list.
 func Decode(data []byte) (l List, _ error) {
-	if len(data) > maxBytes {
+	switch {
+	case len(data) == 0:
+		return List{}, nil
+	case len(data) > maxBytes:
 		return nil, errTooLarge()
 	}
-	if err := json.Unmarshal(data, &l); err != nil && len(data) > 0 {
+	if err := json.Unmarshal(data, &l); err != nil {
 		return nil, fmt.Errorf("invalid list of broker groups: %w", err)
 	}
 	return List{}.Merge(l), nil // sorts
@@ -109,7 +112,7 @@ func (l List) Merge(other List) List {
 	maps.Copy(merged, l)
 	for key, theirs := range other {
 		e := merged[key]
-		if cmp.Or(cmp.Compare(theirs.Version, e.Version), theirs.compare(e.State)) > 0 {
+		if theirs.Version > e.Version || theirs.Version == e.Version && theirs.compare(e.State) > 0 {
 			e.State = theirs.State
 		}
 		e.Applied = slices.Compact(slices.Sorted(slices.Values(slices.Concat(e.Applied, theirs.Applied))))
@@ -164,11 +167,14 @@ func (l List) HasOnly(groups []string) bool {
 	return true
 }
 
-// MayHave reports whether a broker group had a topic when it left the routes, or its topics are unknown.
-func (e Entry) MayHave(topic string) bool {
+// Has reports whether a broker group had a topic when it left the routes, or has it as a compacted one.
+func (e Entry) Has(topic string) bool {
 	_, found := slices.BinarySearch(e.Topics, topic)
-	return found || e.Topics == nil || e.Compacted[topic] > 0
+	return found || e.Compacted[topic] > 0
 }
+
+// MayHave is Has, or true if the group's topics are unknown.
+func (e Entry) MayHave(topic string) bool { return e.Topics == nil || e.Has(topic) }
 
 // LastID returns the highest ID of the entry's changes, or 0.
 func (e Entry) LastID() (id int64) {

@@ -24,6 +24,8 @@ const saveAfter = time.Second
 // saveRecent keeps the recent changes in a file, so that a late change undoes none from before a restart.
 func (s *Service) saveRecent(ctx context.Context) {
 	name := "recent-" + strings.ReplaceAll(s.env.Node(), "/", ".") + ".json"
+	var file *statefile.File // nil before the first save
+	var changes []brokerlist.Change
 	for {
 		select {
 		case <-s.unsaved:
@@ -37,7 +39,9 @@ func (s *Service) saveRecent(ctx context.Context) {
 		if errors.Is(context.Cause(ctx), neterr.ErrKilled) {
 			return
 		}
-		file, changes := s.loadChanges(name)
+		if file == nil {
+			file, changes = s.loadChanges(name)
+		}
 		s.mu.Lock()
 		recent := slices.Clone(s.recent[max(0, len(s.recent)-s.added):])
 		s.added = 0
@@ -49,7 +53,8 @@ func (s *Service) saveRecent(ctx context.Context) {
 				changes = append(changes, c)
 			}
 		}
-		data, _ := json.Marshal(changes[max(0, len(changes)-maxRecent):]) // plain data
+		changes = slices.Delete(changes, 0, max(0, len(changes)-maxRecent))
+		data, _ := json.Marshal(changes) // plain data
 		if err := file.Save(data); err != nil {
 			s.env.Log.Warn("after a restart, a late change may undo a recent one", "err", err)
 		}

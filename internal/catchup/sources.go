@@ -47,7 +47,7 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 			return s.VisitMasters(ctx, func(key string) bool { return hasSource(sources, key) }, visit)
 		})
 		if sources = append(sources, remote...); err != nil && s.env.Tasks.Context().Err() == nil {
-			s.env.Log.Warn("a new topic may lack the attributes that it has in other broker groups: update it with its retention and message type",
+			s.env.Log.Warn("a new topic may lack the attributes that it has in other broker groups until they respond",
 				"topic", topics[0], "topics", len(topics), "err", err)
 		}
 	}
@@ -113,7 +113,7 @@ func attributesOf(topic string, sources []Source) (found protocol.Attributes, re
 // refreshed is Refresh. It also succeeds at name servers that keep no list.
 func (s *Service) refreshed(ctx context.Context) bool {
 	err := s.Refresh(ctx)
-	return err == nil || isResponse(err) || errors.Is(err, protocol.ErrNotSupported)
+	return err == nil || errors.Is(err, protocol.ErrNotSupported)
 }
 
 // others returns the other broker groups of the cluster, sorted.

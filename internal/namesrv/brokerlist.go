@@ -97,7 +97,7 @@ func (s *Server) editList(when saving, edit func(brokerlist.List) brokerlist.Lis
 // tell its groups, so the file must only not deny that one has a topic.
 func (s *Server) registrationSaving(q *protocol.RegisterBrokerRequest) saving {
 	e := s.List()[q.BrokerName]
-	isNew := func(c protocol.TopicConfig) bool { return e.Topics != nil && !has(e, c.Name) }
+	isNew := func(c protocol.TopicConfig) bool { return !e.MayHave(c.Name) }
 	if s.cfg.Embedded == nil || !s.cfg.Embedded(q.BrokerName) || s.warmup.over.Load() || e.Removed ||
 		slices.ContainsFunc(q.Topics, isNew) || !maps.Equal(e.Compacted, s.table.Compacted(q.BrokerName)) {
 		return saveNow
@@ -163,7 +163,7 @@ func (s *Server) noteDeparture(name string, topics []string) {
 // noteDeletion removes a topic from the broker groups of a cluster; "" = all.
 func (s *Server) noteDeletion(topic, cluster string) {
 	for name, e := range s.list.current.Load().List {
-		if (cluster == "" || cluster == e.Cluster) && has(e, topic) {
+		if (cluster == "" || cluster == e.Cluster) && e.Has(topic) {
 			s.noteGroup(name, saveNow, func(state *brokerlist.State) {
 				state.Topics = slices.DeleteFunc(slices.Clone(state.Topics), func(t string) bool { return t == topic })
 				state.Compacted = maps.Clone(state.Compacted)
@@ -171,11 +171,6 @@ func (s *Server) noteDeletion(topic, cluster string) {
 			})
 		}
 	}
-}
-
-func has(e brokerlist.Entry, topic string) bool {
-	_, found := slices.BinarySearch(e.Topics, topic)
-	return found || e.Compacted[topic] > 0
 }
 
 // List returns the list of broker groups, also after the server has stopped.
@@ -241,7 +236,7 @@ func (s *Server) absent(topic string, possibly bool) map[string]int {
 			continue
 		}
 		onAll := slices.Contains([]string{name, e.Cluster, message.ReplyTopic(e.Cluster), message.TraceTopic}, topic)
-		if onAll || e.Compacted[topic] > 0 || possibly && e.Topics == nil || has(e, topic) && (possibly || time.Since(time.UnixMilli(e.Left)) < consumersWait) {
+		if onAll || e.Compacted[topic] > 0 || possibly && e.Topics == nil || e.Has(topic) && (possibly || time.Since(time.UnixMilli(e.Left)) < consumersWait) {
 			found[name] = e.Compacted[topic]
 		}
 	}

@@ -81,7 +81,7 @@ func (r transitions) Fence() {
 	r.receiver.Store(nil)
 	if slaves != nil || old.Master {
 		r.meta.Offsets.Follow() // later commits are kept for the next master
-		r.hooks.RoleChanged()
+		r.hooks.Recheck()
 		r.writes.Wait(r.env.Tasks.Context())
 		r.meta.Follow()
 		r.hooks.Demoted()
@@ -135,7 +135,7 @@ func (r transitions) Serve(epoch int64, set []ha.Member, setEpoch int64) error {
 	if _, err := r.meta.LogChanges(); err != nil {
 		r.env.Log.Warn("configured topics are not replicated yet", "err", err)
 	}
-	r.hooks.RoleChanged()
+	r.hooks.Recheck()
 	tasks, l := r.newRoleTasks(), r.nextListener
 	r.nextListener = nil
 	tasks.Go(func(ctx context.Context) { r.serveReplicas(ctx, slaves, l) })

@@ -69,7 +69,7 @@ type MasterService interface {
 
 // Hooks connect the features to role changes. They run synchronously.
 type Hooks struct {
-	RoleChanged     func()                     // the broker became master, or stopped being master
+	Recheck         func()                     // the broker became master, stopped being master, or has restored its topics
 	Demoted         func()                     // the last write of a former master has returned
 	MasterAnnounced func()                     // a new master has registered with the name servers
 	Pinned          func() int64               // the first position that a new slave needs; 0 = none

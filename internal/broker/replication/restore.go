@@ -256,7 +256,7 @@ func (r *Replica) restoreTables(ctx context.Context, p peer, lost metadata.Table
 	r.env.Log.Info("metadata restored from a slave", "addr", p.addr)
 	if lost&metadata.TopicTable != 0 && r.Role().Master {
 		r.meta.RegisterTopics()
-		r.hooks.RoleChanged() // some may be provisional
+		r.hooks.Recheck()
 	}
 	return r.state.tablesRestored()
 }

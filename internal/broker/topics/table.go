@@ -273,21 +273,22 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.NoPermission,
 			"topic[%s] is reserved for the system, and a send cannot create it; send to another topic", name)
 	}
-	elsewhere := t.elsewhere(protocol.TopicConfig{Name: name})
+	if config, err = t.fromTemplate(name, defaultTopic, clientQueues); err != nil {
+		return protocol.TopicConfig{}, false, err
+	}
+	elsewhere := t.elsewhere(config)
 	origin := elsewhere[name]
 	if origin.CompactedAt != "" { // the keys would move
 		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.ServiceNotAvailable,
 			"topic[%s] is compacted, and its broker group %s is stopped: start it, or remove it with Admin.RemoveBroker", name, origin.CompactedAt)
 	}
-	diff, err := t.Update(now, func(tx *tx) (err error) {
-		var exists bool
-		if config, exists = tx.Get(name); !exists {
-			config, err = t.fromTemplate(name, defaultTopic, clientQueues)
-			config.Attributes = origin.Attributes
-			config.Incarnation = t.o.NewIncarnation()
+	diff, err := t.Update(now, func(tx *tx) error {
+		config.Attributes, config.Incarnation = origin.Attributes, t.o.NewIncarnation()
+		if existing, ok := tx.Get(name); ok {
+			config = existing
 		}
 		tx.Put(config)
-		return err
+		return nil
 	})
 	if err != nil {
 		return protocol.TopicConfig{}, false, err

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
@@ -54,6 +55,38 @@ func requireCode(t *testing.T, code protocol.Code, err error) *protocol.Error {
 func versionOf(table *Table) protocol.DataVersion {
 	_, v := table.Snapshot()
 	return v
+}
+
+func TestASendWithoutATemplateAsksNoOtherGroup(t *testing.T) {
+	table := open(t, noAutoCreate, func(o *Options) {
+		o.Elsewhere = func([]string) map[string]brokerlist.Origin {
+			t.Error("the topic was looked up")
+			return nil
+		}
+	})
+	_, _, err := table.AutoCreate(t0, "U", message.AutoCreateTopic, 4)
+	requireCode(t, protocol.TopicNotExist, err)
+}
+
+func TestAFailedSaveAfterTheSecondLookUpIsReported(t *testing.T) {
+	var log bytes.Buffer
+	dir, retention := filepath.Join(t.TempDir(), "config"), time.Duration(0)
+	table := open(t, file(filepath.Join(dir, "topics.json")), func(o *Options) {
+		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		o.Elsewhere = func([]string) map[string]brokerlist.Origin {
+			if retention += time.Hour; retention > time.Hour {
+				require.NoError(t, os.RemoveAll(dir))
+				require.NoError(t, os.WriteFile(dir, nil, 0o600))
+			}
+			attributes := protocol.AttributesOf(map[string]string{attrRetention: fmt.Sprint(retention.Milliseconds())})
+			return map[string]brokerlist.Origin{"U": {Found: true, Attributes: attributes}}
+		}
+	})
+	c, created, err := table.AutoCreate(t0, "U", message.AutoCreateTopic, 4)
+	require.NoError(t, err)
+	assert.True(t, created)
+	assert.Equal(t, time.Hour, Retention(c.Attributes))
+	assert.Regexp(t, `level=ERROR.*repeat it.* topic=U`, log.String())
 }
 
 func TestBootTopics(t *testing.T) {
