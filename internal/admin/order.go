@@ -86,21 +86,25 @@ func (a *Admin) checkOrder(ctx context.Context, topic string) error {
 	})
 }
 
-// removeOrder removes the entries in scope.
-func (a *Admin) removeOrder(ctx context.Context, topic string, scope orderScope) error {
-	rest, differs, err := a.orderWithout(ctx, topic, scope)
+// removeOrder removes the entries of the Admin's cluster.
+func (a *Admin) removeOrder(ctx context.Context, topic string) error {
+	rest, differs, err := a.orderWithout(ctx, topic, nil)
 	if !differs {
 		return err
 	}
 	return a.putOrder(ctx, topic, rest)
 }
 
-// orderWithout returns the order of a topic without the entries in scope, and whether the stored one differs.
-func (a *Admin) orderWithout(ctx context.Context, topic string, scope orderScope) (rest orderConf, differs bool, _ error) {
+// orderWithout returns the order of a topic without the entries in the orderScope of names, and whether the stored one differs.
+func (a *Admin) orderWithout(ctx context.Context, topic string, names []string) (rest orderConf, differs bool, _ error) {
 	old, found, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
+	if err != nil || !found {
+		return nil, false, err
+	}
+	scope, err := a.orderScope(ctx, names)
 	c := parseOrderConf(old)
 	rest = c.without(scope)
-	return rest, err == nil && found && (scope == nil || len(rest) < len(c)), err
+	return rest, err == nil && (scope == nil || len(rest) < len(c)), err
 }
 
 // putOrder replaces the order of a topic at every name server.

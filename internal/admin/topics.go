@@ -32,10 +32,6 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 	if err != nil {
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
-	scope, err := a.orderScope(ctx, groups)
-	if err != nil {
-		return fmt.Errorf("create topic %s: %w", t.Name, err)
-	}
 	create := func() (err error) {
 		for _, b := range brokers {
 			if _, cause := callMaster(ctx, a, b, &protocol.CreateTopicRequest{Config: t}); cause != nil {
@@ -44,11 +40,14 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 		}
 		return err
 	}
-	rest, removes := orderConf(nil), false
-	if !t.Order {
-		if rest, removes, err = a.orderWithout(ctx, t.Name, scope); err != nil {
-			return fmt.Errorf("create topic %s: %w", t.Name, err)
-		}
+	scope, rest, removes := orderScope(nil), orderConf(nil), false
+	if t.Order {
+		scope, err = a.orderScope(ctx, groups)
+	} else {
+		rest, removes, err = a.orderWithout(ctx, t.Name, groups)
+	}
+	if err != nil {
+		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	// The brokers come first: they may refuse the call, and the queues must exist when producers see them.
 	if err := create(); err != nil {
@@ -104,7 +103,7 @@ func (a *Admin) deleteTopic(ctx context.Context, topic string) error {
 	if err != nil || scope == nil {
 		return err
 	}
-	return a.removeOrder(ctx, topic, scope)
+	return a.removeOrder(ctx, topic)
 }
 
 // TopicGroupsToChange returns the broker groups of a topic, which must be running and of one cluster.
