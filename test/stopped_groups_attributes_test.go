@@ -326,7 +326,10 @@ func TestAProvisionalTopicThatIsRestoredFromASlaveGetsItsAttributes(t *testing.T
 		time.Sleep(time.Minute)
 		require.NoError(t, slave.Close())
 		p.stop("b")
-		require.NoError(t, os.RemoveAll(filepath.Join(p.brokers["b"].Dir(), "config")))
+		files, _ := filepath.Glob(filepath.Join(p.brokers["b"].Dir(), "config", "topics.json*"))
+		for _, file := range files {
+			require.NoError(t, os.Remove(file))
+		}
 		p.start("a")
 		p.start("b")
 		time.Sleep(time.Minute)
