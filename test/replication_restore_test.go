@@ -180,6 +180,34 @@ func TestALostTableIsRestoredFromTheOtherReplicas(t *testing.T) {
 	}
 }
 
+func TestAMasterThatLostItsConfigDirectoryRestoresAllTables(t *testing.T) {
+	for layout, groups := range map[string][]pocketmq.BrokerGroup{"pair": pair(1, pocketmq.BrokerConfig{}), "failover": trio()} {
+		t.Run(layout, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				cfg := pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir()}
+				c := run(t, cfg)
+				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+				require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
+				require.NoError(t, c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+				for _, offset := range []int64{5, 7} { // only the first commit has a record
+					commit := &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T", Offset: offset}
+					_, err := protocol.Call(t.Context(), protocol.FromBrokerConn(masterTables(t, c)), commit)
+					require.NoError(t, err)
+				}
+				time.Sleep(time.Minute)
+				stop(t, c)
+				require.NoError(t, os.RemoveAll(filepath.Join(c.Broker("broker-a", 0).Dir(), "config")))
+				c = run(t, cfg)
+				time.Sleep(time.Minute)
+				committed, err := c.Admin().Offsets(t.Context(), "g", "T")
+				require.NoError(t, err)
+				assert.Equal(t, int64(7), committed[queue("T", "broker-a", 0)])
+				assert.Equal(t, map[string]time.Duration{"broker-a": time.Hour}, retentionsOf(t, c, "T"))
+			})
+		})
+	}
+}
+
 func TestATopicThatOnlyACorruptTableHadIsRestoredFromItsMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := durable(t, nil)

@@ -117,9 +117,8 @@ func (b *Broker) openStorage() (err error) {
 // wireCore builds the layers between the storage and the request handlers.
 func (b *Broker) wireCore() error {
 	cfg := &b.cfg
-	cfg.Metadata.Failover, cfg.Metadata.FS = cfg.Store.Confirming, &b.disk
 	b.catchUp = catchup.New(b.env, cfg.CatchUp)
-	cfg.Metadata.Elsewhere = b.catchUp.LookUp
+	cfg.Metadata.Failover, cfg.Metadata.FS, cfg.Metadata.Elsewhere = cfg.Store.Confirming, &b.disk, b.catchUp.LookUp
 	b.state.NoteTables(cfg.Metadata.Inspect())
 	tables, err := metadata.OpenTables(b.env, cfg.Metadata)
 	if err != nil {

@@ -149,6 +149,9 @@ func (s *State) MarkPowerLost() error {
 // records the result.
 func (s *State) NoteTables(intact, damaged metadata.TableSet) {
 	next := *s.saved.Load()
+	if next == (savedState{}) && intact == 0 && !s.newLog { // this state was lost with them
+		damaged = metadata.AllTables
+	}
 	next.LostTables |= next.Tables&^intact | damaged
 	s.topicsLost = intact&metadata.TopicTable == 0
 	s.saved.Store(&next)

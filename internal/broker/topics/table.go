@@ -277,13 +277,12 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 		return protocol.TopicConfig{}, false, err
 	}
 	elsewhere := t.elsewhere(config)
-	origin := elsewhere[name]
-	if origin.CompactedAt != "" { // the keys would move
+	if group := elsewhere[name].CompactedAt; group != "" { // the keys would move
 		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.ServiceNotAvailable,
-			"topic[%s] is compacted, and its broker group %s is stopped: start it, or remove it with Admin.RemoveBroker", name, origin.CompactedAt)
+			"topic[%s] is compacted, and its broker group %s is stopped: start it, or remove it with Admin.RemoveBroker", name, group)
 	}
 	diff, err := t.Update(now, func(tx *tx) error {
-		config.Attributes, config.Incarnation = origin.Attributes, t.o.NewIncarnation()
+		config.Attributes, config.Incarnation = elsewhere[name].Attributes, t.o.NewIncarnation()
 		if existing, ok := tx.Get(name); ok {
 			config = existing
 		}
