@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -206,6 +208,65 @@ func TestAMasterThatLostItsConfigDirectoryRestoresAllTables(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAMasterThatLostItsTablesDeletesNothingUntilItsSlaveIsBack(t *testing.T) {
+	for _, slave := range []string{"returns", "is replaced"} {
+		t.Run("the slave "+slave, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var log lockedBuffer
+				ctx, p := t.Context(), startProcesses(t, pocketmq.InMemory(), func(p *processes) {
+					p.config.Retention, p.config.CommitLogFileSize = shortRetention, smallFile
+					p.config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+				})
+				require.NoError(t, p.admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", Brokers: []string{"b"}, Retention: -1}))
+				replica := p.startMember("b", 1) // so the log has no record of the topic
+				for range 20 {
+					require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, firstSend()))
+				}
+				time.Sleep(time.Minute)
+				require.NoError(t, replica.Close())
+				p.stop("b")
+				require.NoError(t, os.RemoveAll(filepath.Join(p.brokers["b"].Dir(), "config")))
+				p.start("b")
+				assert.Contains(t, log.String(), "metadata files are missing")
+				time.Sleep(2 * pastRetention)
+				assert.Zero(t, p.minOffset("b"))
+				backUp := func() error {
+					_, _, err := p.admin.Backup(ctx, filepath.Join(t.TempDir(), "copy"), pocketmq.BackupOptions{})
+					return err
+				}
+				assert.ErrorContains(t, backUp(), "has lost metadata")
+
+				if slave == "is replaced" {
+					require.NoError(t, os.RemoveAll(replica.Dir()))
+				}
+				p.startMember("b", 1)
+				time.Sleep(time.Minute + 2*pastRetention)
+				assert.Equal(t, slave == "returns", p.minOffset("b") == 0)
+				assert.NoError(t, backUp())
+			})
+		})
+	}
+}
+
+func TestAMasterThatNeverHadASlaveReportsLostTablesAndDoesNotWait(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var log lockedBuffer
+		p := startProcesses(t, pocketmq.InMemory(), func(p *processes) {
+			p.config.Retention, p.config.CommitLogFileSize = shortRetention, smallFile
+			p.config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		})
+		for range 20 {
+			require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, firstSend()))
+		}
+		p.stop("b")
+		require.NoError(t, os.RemoveAll(filepath.Join(p.brokers["b"].Dir(), "config")))
+		p.start("b")
+		assert.Contains(t, log.String(), "metadata files are missing")
+		time.Sleep(2 * pastRetention)
+		assert.Positive(t, p.minOffset("b"))
+	})
 }
 
 func TestATopicThatOnlyACorruptTableHadIsRestoredFromItsMessages(t *testing.T) {

@@ -438,3 +438,22 @@ func TestAnUpdateRestoresNoSettingFromAMasterThatHasYetToCatchUp(t *testing.T) {
 		assert.Equal(t, 3, configs[0].MaxReconsume)
 	})
 }
+
+func TestARepeatedCreationKeepsAStoppedGroupInTheOrder(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, p := t.Context(), startProcesses(t, pocketmq.InMemory(), nil)
+		require.NoError(t, p.admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", ReadQueues: 2, Order: true}))
+		p.stop("a")
+		for topic, want := range map[string]string{"U": "a:3;b:3", "new": "b:3"} {
+			require.NoError(t, p.admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: topic, ReadQueues: 3, Order: true}))
+			route, err := p.admin.Route(ctx, topic)
+			require.NoError(t, err)
+			assert.Equal(t, want, route.OrderConf)
+		}
+		p.start("a")
+		settings, err := p.admin.TopicSettings(ctx, "U")
+		require.NoError(t, err)
+		require.Len(t, settings, 2)
+		assert.Equal(t, []int{3, 3}, []int{settings[0].WriteQueues, settings[1].WriteQueues})
+	})
+}

@@ -50,16 +50,21 @@ func (c orderConf) String() string {
 	return strings.Join(sorted, ";")
 }
 
-// addOrder replaces the entries in scope by those of brokers, at every name server.
+// addOrder replaces the entries in scope by those of brokers, at every name server. Stopped groups that have an entry keep one.
 // Java: DefaultMQAdminExt.createOrUpdateOrderConf.
-func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers []master, scope orderScope) error {
+func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers []master, stopped []protocol.BrokerData, scope orderScope) error {
 	var c orderConf
-	if scope != nil {
+	if scope != nil || len(stopped) > 0 {
 		old, _, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
 		if err != nil {
 			return err
 		}
 		c = parseOrderConf(old).without(scope)
+		for _, name := range namesOf(stopped, among(brokers)) {
+			if slices.ContainsFunc(parseOrderConf(old), func(entry string) bool { return brokerOf(entry) == name }) {
+				c = append(c, fmt.Sprintf("%s:%d", name, queues))
+			}
+		}
 	}
 	for _, b := range brokers {
 		c = append(c, fmt.Sprintf("%s:%d", b.name, queues))

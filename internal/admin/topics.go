@@ -58,7 +58,7 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	if t.Order {
-		err = a.addOrder(ctx, t.Name, t.WriteQueues, brokers, scope)
+		err = a.addOrder(ctx, t.Name, t.WriteQueues, brokers, stopped, scope)
 	} else if removes {
 		if err = a.putOrder(ctx, t.Name, rest); err == nil {
 			t.Attributes = "" // they are applied

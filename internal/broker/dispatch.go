@@ -193,7 +193,7 @@ func (c *conn) serveMetadata(ctx context.Context, route node.Route, q protocol.R
 		return nil, err
 	}
 	if route.Traits&node.ExportsTables != 0 {
-		if err := replica.RestoreTables(ctx); err != nil {
+		if err := replica.RestoreTables(ctx, q.Info().Code == protocol.CodeReadSnapshot); err != nil {
 			return nil, err
 		}
 	}

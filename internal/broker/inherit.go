@@ -7,7 +7,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
-	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -24,7 +23,7 @@ func (b *Broker) siblingSettings(known brokerlist.List, want catchup.Wanted) (so
 		src := catchup.Source{Name: other.env.Name, Stopped: other.stopped(), Entry: other.listEntry(known), Attributes: map[string]protocol.Attributes{}}
 		for _, name := range want.Topics {
 			if c, ok := other.meta.Topics.Stored(name); ok {
-				src.Attributes[name] = topics.Marked(c.Attributes, "")
+				src.Attributes[name] = brokerlist.Marked(c.Attributes, "")
 			}
 		}
 		if want.Groups {

@@ -30,8 +30,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
-	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/datadir"
@@ -147,7 +147,7 @@ func (b *Broker) wireCore() error {
 		},
 		Missed: func(group, topic string, messages int64) { b.retention.Missed(group, topic, messages) },
 		TopicChanged: func(topic string) {
-			if c, _ := tables.Topics.Stored(topic); topics.IsProvisional(c.Attributes) {
+			if c, _ := tables.Topics.Stored(topic); brokerlist.IsProvisional(c.Attributes) {
 				b.catchUp.Wake()
 			}
 			if b.serving.Load() {
@@ -233,7 +233,7 @@ func (b *Broker) wireFeatures() {
 	own := &conn{broker: b, session: node.NewSession(b.lastSession.Add(1), protocol.Session{Node: b.name}, cfg.Access.Own())}
 	b.catchUp.Attach(b.mux, catchup.Broker{
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
-		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog,
+		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog, AwaitsTables: b.replica.AwaitsTables,
 		Heard: func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
 		Role:        func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
 		Provisional: b.meta.Topics.Provisional, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit,

@@ -9,8 +9,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 const (
@@ -49,22 +47,6 @@ type State struct {
 	Compacted map[string]int `json:"compacted,omitempty"` // the write queues of a group's compacted topics
 	Topics    []string       `json:"topics,omitempty"`    // sorted, as it left the routes; nil = unknown
 	Left      int64          `json:"left,omitempty"`      // when it did, in Unix milliseconds
-}
-
-// AttrProvisional marks a topic that has yet to copy its attributes. It is stored and replicated with the topic, and no
-// request can set it. Its value names the broker groups to read, separated by ";", or is Unknown.
-const (
-	AttrProvisional = "pocketmq.provisional"
-	Unknown         = "?"
-)
-
-// Origin is what other broker groups know of a new topic.
-type Origin struct {
-	Incarnation string // of the new topic, once it exists
-	Attributes  protocol.Attributes
-	Found       bool   // a group that was read has the topic
-	Unread      string // the groups that may have the topic and were not read, as in AttrProvisional
-	CompactedAt string // a stopped group that has it as a compacted topic
 }
 
 // IsGroup reports whether the key of an entry names a broker group.

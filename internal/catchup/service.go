@@ -49,6 +49,7 @@ type Broker struct {
 	// Role reports whether the broker is the master, and whether it belongs in the routes.
 	Role           func() (master, routable bool)
 	AwaitsLog      func() error             // not nil while a master lacks the tables that it is about to restore
+	AwaitsTables   func() bool              // it has lost some, which a slave may have
 	Pauses         func() []protocol.Period // from each restored backup to its restore
 	Heard          func(group string) bool  // it has read the subscriptions of that broker group
 	KeepUnconsumed bool
@@ -242,7 +243,7 @@ func (s *Service) HoldsRetention(forAge bool) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return behind || unheard || forAge && routable && !s.informed
+	return behind || unheard || s.broker.AwaitsTables() || forAge && routable && !s.informed
 }
 
 // Unheard reports whether another broker group of PocketMQ may have subscriptions that the broker has never read.

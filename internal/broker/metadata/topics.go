@@ -81,7 +81,7 @@ func (m *Metadata) applyConfig(match func(topic, group string) bool) error {
 	configs = slices.DeleteFunc(configs, func(c protocol.TopicConfig) bool { return !match(c.Name, "") })
 	for i, c := range configs {
 		if !m.cfg.NewCluster {
-			configs[i].Attributes = topics.Marked(c.Attributes, brokerlist.Unknown)
+			configs[i].Attributes = brokerlist.Marked(c.Attributes, brokerlist.Unknown)
 		}
 		if had, _ := m.Topics.Get(c.Name); max(had.ReadQueues, had.WriteQueues) > c.WriteQueues {
 			m.env.Log.Warn("a topic keeps more queues than are configured: use Admin.UpdateTopic to reduce them",
@@ -120,7 +120,7 @@ func (m *Metadata) Retentions() map[string]time.Duration {
 		for _, c := range configs {
 			if d := topics.Retention(c.Attributes); d != 0 {
 				known.topics[c.Name] = d
-			} else if topics.IsProvisional(c.Attributes) && !topics.IsCompacted(c.Attributes) {
+			} else if brokerlist.IsProvisional(c.Attributes) && !topics.IsCompacted(c.Attributes) {
 				known.topics[c.Name] = -1
 			}
 		}

@@ -14,7 +14,7 @@ func (r *Replica) PrepareBackup(ctx context.Context, slaves []*Replica) error {
 	if err := r.LacksRecords(); err != nil {
 		return err
 	}
-	errs := []error{r.RestoreTables(ctx)}
+	errs := []error{r.RestoreTables(ctx, true)}
 	for _, s := range slaves {
 		epoch := s.lastEpoch() // read first: offsets are clamped before the epoch grows
 		errs = append(errs, r.meta.MergeOffsets(s.meta.Offsets.Own(), epoch))

@@ -27,11 +27,12 @@ func (r *Replica) OnSynced(position int64) {
 
 // startStaticMaster begins the master role in a group without failover.
 func (r *Replica) startStaticMaster(ctx context.Context) error {
-	empty := r.storage.Written() == 0 && r.lastEpoch() == 0
-	if (empty || r.state.fromBackup) && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
+	empty, lost := r.storage.Written() == 0 && r.lastEpoch() == 0, r.state.saved.Load().LostTables
+	if (empty || r.state.fromBackup || lost != 0) && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
 		r.cfg.SlaveHasLog, r.state.newLog = true, empty // also if an earlier start got no log from its slaves
 	}
-	interrupted := r.meta.Interrupted(r.state.saved.Load().LostTables) // before the config creates their topics again
+	r.hadNoSlave.Store(!r.cfg.SlaveHasLog)
+	interrupted := r.meta.Interrupted(lost) // before the config creates their topics again
 	if r.state.topicsLost && !r.state.newLog {
 		if err := r.meta.InferTopicsAfter(0); err != nil {
 			r.env.Log.Error("topics were not restored from their messages: create them again", "err", err)

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -207,9 +208,14 @@ func (r *Replica) copyLog(ctx context.Context, p peer, end int64) (bool, error) 
 	return true, nil
 }
 
+// AwaitsTables reports whether the broker has lost tables that another replica may still have.
+func (r *Replica) AwaitsTables() bool {
+	return r.state.saved.Load().LostTables != 0 && !r.Standalone() && !r.hadNoSlave.Load()
+}
+
 // RestoreTables fetches the tables that a master has lost. It precedes each export of a
-// table, with which a slave would replace its intact copy.
-func (r *Replica) RestoreTables(ctx context.Context) error {
+// table, with which a slave would replace its intact copy. With required, it fails even if the slaves are stopped.
+func (r *Replica) RestoreTables(ctx context.Context, required bool) error {
 	if r.state.saved.Load().LostTables == 0 || !r.Role().Master || r.Standalone() {
 		return nil
 	}
@@ -221,10 +227,11 @@ func (r *Replica) RestoreTables(ctx context.Context) error {
 	defer closePeers(peers)
 	lost := r.state.saved.Load().LostTables
 	switch {
-	case lost == 0 || len(peers) == 0 && (absent == nil || errors.Is(absent, protocol.ErrNotSupported)):
+	case lost == 0 || len(peers) == 0 && (absent == nil && !(required && r.AwaitsTables()) || errors.Is(absent, protocol.ErrNotSupported)):
 		return nil
 	case len(peers) == 0:
-		return protocol.Errorf(protocol.SystemError, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(), absent)
+		return protocol.Errorf(protocol.SystemError, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(),
+			cmp.Or(absent, errors.New("start one, with an empty directory if its own is lost")))
 	}
 	return r.restoreTables(ctx, peers[0], lost, false)
 }
@@ -233,7 +240,7 @@ func (r *Replica) RestoreTables(ctx context.Context) error {
 // clients do not see the master without the tables that it has lost.
 func (r *Replica) awaitTables(ctx context.Context) {
 	for end := time.Now().Add(r.cfg.LeaseRenew); r.Role().Master; {
-		_ = r.RestoreTables(ctx) // a slave's sync repeats it and reports the error
+		_ = r.RestoreTables(ctx, false) // a slave's sync repeats it and reports the error
 		if r.state.saved.Load().LostTables == 0 || !time.Now().Before(end) || node.Sleep(ctx, firstRetry) != nil {
 			return
 		}

@@ -24,6 +24,7 @@ const stateName = "replication.json"
 // State is the replication state that a broker keeps across restarts.
 type State struct {
 	file        *statefile.File
+	log         *slog.Logger
 	newLog      bool           // the directory held no log at this start
 	fromBackup  bool           // it held a backup on which no master has begun a run
 	tailLost    bool           // a master without failover may have lost acknowledged records before this start
@@ -79,7 +80,7 @@ func (s *savedState) tracksRuns() bool { return s.Failover != nil || s.Static }
 func LoadState(dir string, noSync bool, disk *vfs.FS, log *slog.Logger) (*State, error) {
 	_, err := os.Stat(filepath.Join(dir, "commitlog"))
 	path := filepath.Join(dir, "config", stateName)
-	s := &State{file: statefile.New(path, noSync), newLog: os.IsNotExist(err), turn: slowlock.New()}
+	s := &State{file: statefile.New(path, noSync), log: log, newLog: os.IsNotExist(err), turn: slowlock.New()}
 	s.file.On(disk)
 	saved, err := s.load()
 	if err != nil {
@@ -149,10 +150,14 @@ func (s *State) MarkPowerLost() error {
 // records the result.
 func (s *State) NoteTables(intact, damaged metadata.TableSet) {
 	next := *s.saved.Load()
-	if next == (savedState{}) && intact == 0 && !s.newLog { // this state was lost with them
-		damaged = metadata.AllTables
+	missing := next.Tables &^ intact &^ damaged
+	if next == (savedState{}) && intact|damaged == 0 && !s.newLog { // this state was lost with them
+		missing = metadata.AllTables
 	}
-	next.LostTables |= next.Tables&^intact | damaged
+	if missing != 0 {
+		s.log.Warn("metadata files are missing: unless a slave has them, check the retention of topics, the consumer groups and their subscriptions")
+	}
+	next.LostTables |= missing | damaged
 	s.topicsLost = intact&metadata.TopicTable == 0
 	s.saved.Store(&next)
 }

@@ -12,26 +12,9 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// IsProvisional reports whether a topic's stored attributes have the mark brokerlist.AttrProvisional.
-func IsProvisional(a protocol.Attributes) bool {
-	return strings.Contains(string(a), `"`+brokerlist.AttrProvisional+`":`)
-}
-
-// Marked returns stored attributes with that mark; "" = without it.
-func Marked(a protocol.Attributes, unread string) protocol.Attributes {
-	if unread == "" && !IsProvisional(a) {
-		return a
-	}
-	all := a.Map()
-	if all[brokerlist.AttrProvisional] = unread; unread == "" {
-		delete(all, brokerlist.AttrProvisional)
-	}
-	return protocol.AttributesOf(all)
-}
-
 // Provisional returns the topics that have the mark.
 func (t *Table) Provisional() []protocol.TopicConfig {
-	return slices.DeleteFunc(t.All(), func(c protocol.TopicConfig) bool { return !IsProvisional(c.Attributes) })
+	return slices.DeleteFunc(t.All(), func(c protocol.TopicConfig) bool { return !brokerlist.IsProvisional(c.Attributes) })
 }
 
 // Inherit atomically gives provisional topics the attributes that they lack, and returns the changed
@@ -40,7 +23,7 @@ func (t *Table) Inherit(now time.Time, origins map[string]brokerlist.Origin) (ch
 	diff, err := t.Update(now, func(tx *tx) error {
 		for name, theirs := range origins {
 			c, _ := tx.Get(name)
-			if !IsProvisional(c.Attributes) || c.Incarnation != theirs.Incarnation {
+			if !brokerlist.IsProvisional(c.Attributes) || c.Incarnation != theirs.Incarnation {
 				continue
 			}
 			all := make(map[string]string)
@@ -52,7 +35,7 @@ func (t *Table) Inherit(now time.Time, origins map[string]brokerlist.Origin) (ch
 					"consume it, and create it again as a compacted one", "topic", name)
 			}
 			maps.Copy(all, c.Attributes.Map())
-			c.Attributes = Marked(protocol.AttributesOf(all), theirs.Unread)
+			c.Attributes = brokerlist.Marked(protocol.AttributesOf(all), theirs.Unread)
 			tx.Put(c)
 		}
 		return nil
@@ -81,7 +64,7 @@ func (t *Table) lookUp(names []string) map[string]brokerlist.Origin {
 		if origin.Attributes = supported(origin.Attributes); origin.CompactedAt != "" {
 			origin.Attributes = cmp.Or(origin.Attributes, Compacted)
 		}
-		origin.Attributes = Marked(origin.Attributes, origin.Unread)
+		origin.Attributes = brokerlist.Marked(origin.Attributes, origin.Unread)
 		found[name] = origin
 	}
 	return found
@@ -94,7 +77,7 @@ func (t *Table) lookUpAgain(now time.Time, first map[string]brokerlist.Origin) {
 	for name, theirs := range t.lookUp(slices.Collect(maps.Keys(first))) {
 		if _, err := t.Update(now, func(tx *tx) error {
 			c, ok := tx.Get(name)
-			unchanged := ok && Marked(c.Attributes, "") == Marked(first[name].Attributes, "")
+			unchanged := ok && brokerlist.Marked(c.Attributes, "") == brokerlist.Marked(first[name].Attributes, "")
 			if unchanged && theirs.Found && IsCompacted(c.Attributes) == IsCompacted(theirs.Attributes) {
 				c.Attributes = theirs.Attributes
 				tx.Put(c)

@@ -372,7 +372,7 @@ func (t *Table) SetIncarnation(name, incarnation string) error {
 // ForOthers removes from configs what stays in the broker group: the incarnation, and the mark of a provisional topic.
 func ForOthers(configs ...protocol.TopicConfig) []protocol.TopicConfig {
 	for i, c := range configs {
-		configs[i].Incarnation, configs[i].Attributes = "", Marked(c.Attributes, "")
+		configs[i].Incarnation, configs[i].Attributes = "", brokerlist.Marked(c.Attributes, "")
 	}
 	return configs
 }
