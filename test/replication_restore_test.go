@@ -210,6 +210,41 @@ func TestAMasterThatLostItsConfigDirectoryRestoresAllTables(t *testing.T) {
 	}
 }
 
+func TestAnElectedMasterDoesNotLogWhatItRecreatesOfALostTable(t *testing.T) {
+	for _, file := range []string{"topics.json", "subscriptionGroup.json"} {
+		t.Run(file, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, cfg := t.Context(), pocketmq.ClusterConfig{
+					Groups: trio(), Topics: map[string]int{"filler": 1, "empty": 1}, Subscriptions: map[string][]string{"g": {"empty"}}, Dir: t.TempDir(),
+				}
+				cfg.Groups[0].Config.CommitLogFileSize, cfg.Groups[0].Config.Retention = 4<<10, 50*time.Second
+				c := run(t, cfg)
+				require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: time.Hour}))
+				require.NoError(t, c.Admin().UpdateTopic(ctx, "empty", pocketmq.TopicUpdate{Retention: time.Hour}))
+				require.NoError(t, c.Admin().CreateSubscription(ctx, "g", "T"))
+				fillLog(t, c)
+				time.Sleep(2 * time.Minute) // the records of these changes expire
+				require.Greater(t, c.Broker("broker-a", 0).Status().MinPosition, int64(1))
+				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+				stop(t, c)
+				path := filepath.Join(c.Broker("broker-a", 0).Dir(), "config", file)
+				require.NoError(t, errors.Join(os.Remove(path), os.RemoveAll(path+".bak")))
+
+				c = run(t, cfg)
+				require.Equal(t, int64(0), masterOf(c))
+				time.Sleep(time.Minute)
+				for _, topic := range []string{"T", "empty"} {
+					assert.Equal(t, map[string]time.Duration{"broker-a": time.Hour}, retentionsOf(t, c, topic), topic)
+				}
+				subscriptions, err := c.Admin().Subscriptions(ctx, "g")
+				require.NoError(t, err)
+				assert.Len(t, subscriptions, 2)
+				assert.Equal(t, tablesAt(t, c, 0), tablesAt(t, c, 1))
+			})
+		})
+	}
+}
+
 func TestAMasterThatLostItsTablesDeletesNothingUntilItsSlaveIsBack(t *testing.T) {
 	for _, slave := range []string{"returns", "is replaced"} {
 		t.Run("the slave "+slave, func(t *testing.T) {
