@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -90,9 +92,10 @@ func TestAsyncSendsSpreadOverTheQueuesWithoutDelay(t *testing.T) {
 		}
 		assert.Zero(t, time.Since(begin))
 		require.Len(t, perQueue, 4)
-		for _, n := range perQueue {
-			assert.InDelta(t, 100, n, 2)
-		}
+		// A burst fills a queue for a run of up to 1/24 of its share. Scheduling decides where the last run ends.
+		const longestRun, rotation = 100 / 24, 1
+		counts := slices.Collect(maps.Values(perQueue))
+		assert.LessOrEqual(t, slices.Max(counts)-slices.Min(counts), longestRun+rotation, "%v", counts)
 	})
 }
 
