@@ -251,6 +251,27 @@ func TestOrderOfSomeBrokersIsMergedIntoThatOfTheOthers(t *testing.T) {
 	})
 }
 
+func TestAnUpdateAddsNoBrokerGroupToAnOrderThatWasRemoved(t *testing.T) {
+	for want, removals := range map[string][][]string{"": {nil}, "b:2;c:2": {{"a"}}, "c:2": {{"b"}, {"a"}}} {
+		t.Run("remaining "+want, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c")})
+				ctx, admin := t.Context(), c.Admin()
+				require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Order: true}))
+				for _, brokers := range removals {
+					require.NoError(t, admin.UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Order: new(false), Brokers: brokers}))
+				}
+				time.Sleep(time.Minute) // each broker registers
+				assert.Equal(t, want != "", flagged(t, c, "a", "T"), "%v", removals)
+				require.NoError(t, admin.UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+				route, err := admin.Route(ctx, "T")
+				require.NoError(t, err)
+				assert.Equal(t, want, route.OrderConf, "%v", removals)
+			})
+		})
+	}
+}
+
 func TestDeletedTopicIsNoLongerOrdered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{NameServers: 2})

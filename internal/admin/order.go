@@ -25,6 +25,10 @@ func parseOrderConf(text string) orderConf {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ';' })
 }
 
+func (c orderConf) has(broker string) bool {
+	return slices.ContainsFunc(c, func(entry string) bool { return brokerOf(entry) == broker })
+}
+
 // orderScope selects the broker groups whose entries a change replaces. nil selects all.
 type orderScope func(broker string) bool
 
@@ -61,7 +65,7 @@ func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers 
 		}
 		c = parseOrderConf(old).without(scope)
 		for _, name := range namesOf(stopped, among(brokers)) {
-			if slices.ContainsFunc(parseOrderConf(old), func(entry string) bool { return brokerOf(entry) == name }) {
+			if parseOrderConf(old).has(name) {
 				c = append(c, fmt.Sprintf("%s:%d", name, queues))
 			}
 		}
@@ -98,6 +102,23 @@ func (a *Admin) removeOrder(ctx context.Context, topic string) error {
 		return err
 	}
 	return a.putOrder(ctx, topic, rest)
+}
+
+// unmarkOrdered clears Order at the running masters of a topic whose last entry was removed.
+// Until then each registration has set it again.
+func (a *Admin) unmarkOrdered(ctx context.Context, topic string) error {
+	groups, err := a.topicGroups(ctx, topic)
+	groups = slices.DeleteFunc(groups, func(b protocol.BrokerData) bool { return !hasMaster(b) })
+	_, callErr := onGroupMasters(ctx, groups, func(ctx context.Context, m master) (*protocol.CreateTopicResponse, error) {
+		old, err := callMaster(ctx, a, m, &protocol.GetTopicConfigRequest{Topic: topic})
+		if err != nil || !old.Config.Order {
+			return nil, err
+		}
+		c := old.Config
+		c.Order, c.Attributes = false, ""
+		return callMaster(ctx, a, m, &protocol.CreateTopicRequest{Config: c})
+	})
+	return cmp.Or(err, callErr)
 }
 
 // orderWithout returns the order of a topic without the entries in the orderScope of names, and whether the stored one differs.

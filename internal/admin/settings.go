@@ -82,6 +82,10 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 // editTopic is UpdateTopic at some masters. all are the topic's broker groups, and explicit means that the caller has named the masters.
 func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, masters []master, all []protocol.BrokerData, explicit bool, edit TopicEdit) error {
 	topic, groups := partial.Name, slices.DeleteFunc(slices.Clone(all), isStopped)
+	order, _, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
+	if err != nil {
+		return err
+	}
 	var configs []protocol.TopicConfig
 	for _, m := range masters {
 		source, attributes := m, make(map[string]string)
@@ -107,6 +111,9 @@ func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, mas
 		}
 		maps.Copy(attributes, partial.Attributes.Map())
 		c.Attributes = protocol.AttributesOf(attributes)
+		if order != "" { // brokers mark a topic that is ordered anywhere
+			c.Order = parseOrderConf(order).has(source.name)
+		}
 		ordered := c.Order
 		if err := edit(m.name, &c); err != nil {
 			return err

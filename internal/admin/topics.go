@@ -60,7 +60,9 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 	if t.Order {
 		err = a.addOrder(ctx, t.Name, t.WriteQueues, brokers, stopped, scope)
 	} else if removes {
-		if err = a.putOrder(ctx, t.Name, rest); err == nil {
+		if err = a.putOrder(ctx, t.Name, rest); err == nil && len(rest) == 0 && len(groups) > 0 {
+			err = a.unmarkOrdered(ctx, t.Name)
+		} else if err == nil {
 			t.Attributes = "" // they are applied
 			return create()   // brokers mark a topic as ordered while a name server has its order
 		}
