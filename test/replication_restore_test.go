@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -245,6 +246,8 @@ func TestAnElectedMasterDoesNotLogWhatItRecreatesOfALostTable(t *testing.T) {
 	}
 }
 
+const awaitsTables = "no messages are deleted until another replica has supplied the metadata"
+
 func TestAMasterThatLostItsTablesDeletesNothingUntilItsSlaveIsBack(t *testing.T) {
 	for _, slave := range []string{"returns", "is replaced"} {
 		t.Run("the slave "+slave, func(t *testing.T) {
@@ -267,6 +270,7 @@ func TestAMasterThatLostItsTablesDeletesNothingUntilItsSlaveIsBack(t *testing.T)
 				assert.Contains(t, log.String(), "metadata files are missing")
 				time.Sleep(2 * pastRetention)
 				assert.Zero(t, p.minOffset("b"))
+				assert.Equal(t, 1, strings.Count(log.String(), awaitsTables))
 				backUp := func() error {
 					_, _, err := p.admin.Backup(ctx, filepath.Join(t.TempDir(), "copy"), pocketmq.BackupOptions{})
 					return err
@@ -283,6 +287,45 @@ func TestAMasterThatLostItsTablesDeletesNothingUntilItsSlaveIsBack(t *testing.T)
 			})
 		})
 	}
+}
+
+func TestAFullMasterNamesItsWaitForLostTables(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { p.config.Retention, p.config.MaxBytes = shortRetention, 4<<20 })
+		replica, send := p.startMember("b", 1), func() error { return p.send(p.brokers["b"], acl.Credentials{}) }
+		require.NoError(t, send())
+		time.Sleep(time.Minute)
+		require.NoError(t, replica.Close())
+		p.stop("b")
+		require.NoError(t, os.RemoveAll(filepath.Join(p.brokers["b"].Dir(), "config")))
+		p.start("b")
+		var err error
+		for i := 0; i < 10_000 && err == nil; i++ {
+			err = send()
+			time.Sleep(10 * time.Millisecond)
+		}
+		require.ErrorContains(t, err, awaitsTables)
+
+		p.startMember("b", 1)
+		time.Sleep(time.Minute + 2*pastRetention)
+		assert.NoError(t, send())
+	})
+}
+
+// The fault stands in for a custom transport without Handle.
+func TestAMasterDoesNotWaitForTablesThatItsSlaveCannotSend(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := durable(t, pair(1, pocketmq.BrokerConfig{Retention: shortRetention, CommitLogFileSize: smallFile}))
+		c.Inject(pocketmq.Fault{Code: protocol.CodeReadReplica, Err: noSnapshots})
+		fillT(t, c, 0, 200)
+		require.NoError(t, c.Broker("broker-a", 0).Close())
+		removeAtMember(t, c, 0, "config/topics.json*")
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		time.Sleep(time.Minute + 2*pastRetention)
+		stats, err := c.Admin().TopicStats(t.Context(), "T")
+		require.NoError(t, err)
+		assert.Positive(t, stats[queue("T", "broker-a", 0)].MinOffset)
+	})
 }
 
 func TestAMasterThatNeverHadASlaveReportsLostTablesAndDoesNotWait(t *testing.T) {

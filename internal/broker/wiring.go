@@ -236,13 +236,13 @@ func (b *Broker) wireFeatures() {
 		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog, AwaitsTables: b.replica.AwaitsTables,
 		Heard: func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
 		Role:        func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
-		Provisional: b.meta.Topics.Provisional, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit,
+		Provisional: b.meta.Topics.Provisional, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit, WhyKept: b.retention.WhyFull,
 	})
 	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
-		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed, WhyFull: b.retention.WhyFull,
+		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed, WhyFull: b.catchUp.WhyKept,
 		KeepFrom: func(wanted store.Deletion) int64 {
 			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {
 				return 0

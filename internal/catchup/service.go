@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,10 +19,6 @@ import (
 
 // maxHold limits a request's wait for the broker to catch up.
 const maxHold = 2 * time.Second
-
-// reportPatience is how long a broker without KeepUnconsumed waits for the subscriptions of the
-// others. There they only bring a report of what retention deletes.
-const reportPatience = 10 * time.Second
 
 // Config configures a Service.
 type Config struct {
@@ -53,6 +48,7 @@ type Broker struct {
 	Pauses         func() []protocol.Period // from each restored backup to its restore
 	Heard          func(group string) bool  // it has read the subscriptions of that broker group
 	KeepUnconsumed bool
+	WhyKept        func() string                 // see Service.WhyKept
 	Provisional    func() []protocol.TopicConfig // returns the topics that have yet to copy their attributes
 	// Reconfigure applies the config to a topic again, or to a consumer group's subscription of it; "" = all of those.
 	Reconfigure func(topic, group string) error
@@ -83,7 +79,7 @@ type Service struct {
 
 	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
 	rescan    atomic.Bool    // the broker may have provisional topics
-	warned    atomic.Bool    // of a broker group that it has not heard from
+	warned    atomic.Value   // the last operatorWait that was logged
 	wake      chan struct{}  // 1 slot: the task may have work
 	unsaved   chan struct{}  // 1 slot: recent has grown
 	deferring slowlock.Mutex // keeps the IDs of this broker's changes in their order
@@ -230,26 +226,6 @@ func (s *Service) Await(ctx context.Context, from string, traits node.Traits) er
 			return ctx.Err()
 		}
 	}
-}
-
-// HoldsRetention reports whether nothing may be deleted, because the broker may lack a topic's retention or a
-// subscription. Before a name server has responded, that applies only to deletions for age.
-func (s *Service) HoldsRetention(forAge bool) bool {
-	behind, _, _ := s.behind(false)
-	_, routable := s.broker.Role()
-	unheard := (s.broker.KeepUnconsumed || forAge && time.Since(s.began) < reportPatience) && s.Unheard()
-	if unheard && time.Since(s.began) > reportPatience && !s.warned.Swap(true) {
-		s.env.Log.Warn("no messages are deleted until every broker group has responded with its subscriptions: start the stopped ones, or remove them")
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return behind || unheard || s.broker.AwaitsTables() || forAge && routable && !s.informed
-}
-
-// Unheard reports whether another broker group of PocketMQ may have subscriptions that the broker has never read.
-func (s *Service) Unheard() bool {
-	list := s.List()
-	return slices.ContainsFunc(s.others(list), func(key string) bool { return list[key].CatchesUp && !s.broker.Heard(key) })
 }
 
 // behind lets a broker with a failing disk serve reads, so that consumers can drain it.

@@ -31,7 +31,7 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 	if (empty || r.state.fromBackup || lost != 0) && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
 		r.cfg.SlaveHasLog, r.state.newLog = true, empty // also if an earlier start got no log from its slaves
 	}
-	r.hadNoSlave.Store(!r.cfg.SlaveHasLog)
+	r.noTableSource.Store(!r.cfg.SlaveHasLog)
 	interrupted := r.meta.Interrupted(lost) // before the config creates their topics again
 	if r.state.topicsLost && !r.state.newLog {
 		if err := r.meta.InferTopicsAfter(0); err != nil {

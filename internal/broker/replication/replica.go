@@ -120,7 +120,7 @@ type Replica struct {
 	metaSynced     atomic.Bool                 // it has tried one metadata sync with its current master
 	masterFirst    atomic.Int64                // see MasterFirst
 	settingsCopied atomic.Bool                 // a metadata sync has succeeded since the start
-	hadNoSlave     atomic.Bool                 // a master without failover has started, and knew of none
+	noTableSource  atomic.Bool                 // the master knew of no slave at its start, or cannot read from its slaves
 	renounced      atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
 	noEpoch        atomic.Pointer[error]       // why a master without failover cannot begin its epoch
 	stateErr       atomic.Pointer[error]       // why the election state cannot be saved

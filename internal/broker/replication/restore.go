@@ -210,7 +210,7 @@ func (r *Replica) copyLog(ctx context.Context, p peer, end int64) (bool, error) 
 
 // AwaitsTables reports whether the broker has lost tables that another replica may still have.
 func (r *Replica) AwaitsTables() bool {
-	return r.state.saved.Load().LostTables != 0 && !r.Standalone() && !r.hadNoSlave.Load()
+	return r.state.saved.Load().LostTables != 0 && !r.Standalone() && !r.noTableSource.Load()
 }
 
 // RestoreTables fetches the tables that a master has lost. It precedes each export of a
@@ -225,15 +225,16 @@ func (r *Replica) RestoreTables(ctx context.Context, required bool) error {
 	defer r.restoring.Unlock()
 	peers, absent := r.dialPeers(ctx, protocol.ReadReplicaRequest{})
 	defer closePeers(peers)
-	lost := r.state.saved.Load().LostTables
-	switch {
-	case lost == 0 || len(peers) == 0 && (absent == nil && !(required && r.AwaitsTables()) || errors.Is(absent, protocol.ErrNotSupported)):
-		return nil
-	case len(peers) == 0:
+	switch lost := r.state.saved.Load().LostTables; {
+	case lost != 0 && len(peers) > 0:
+		return r.restoreTables(ctx, peers[0], lost, false)
+	case errors.Is(absent, protocol.ErrNotSupported):
+		r.noTableSource.Store(true)
+	case lost != 0 && (absent != nil || required && r.AwaitsTables()):
 		return protocol.Errorf(protocol.SystemError, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(),
 			cmp.Or(absent, errors.New("start one, with an empty directory if its own is lost")))
 	}
-	return r.restoreTables(ctx, peers[0], lost, false)
+	return nil
 }
 
 // awaitTables gives the slaves of a newly elected master LeaseRenew to register, so that

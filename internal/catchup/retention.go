@@ -1,0 +1,53 @@
+package catchup
+
+import (
+	"slices"
+	"time"
+)
+
+// reportPatience is how long a broker without KeepUnconsumed waits for the subscriptions of the
+// others. There they only bring a report of what retention deletes.
+const reportPatience = 10 * time.Second
+
+// HoldsRetention reports whether nothing may be deleted, because the broker may lack a topic's retention or a
+// subscription. Before a name server has responded, that applies only to deletions for age.
+func (s *Service) HoldsRetention(forAge bool) bool {
+	behind, _, _ := s.behind(false)
+	_, routable := s.broker.Role()
+	wait, early := s.operatorWait(), time.Since(s.began) < reportPatience
+	if wait != "" && !early && s.warned.Swap(wait) != wait {
+		s.env.Log.Warn(wait)
+	}
+	if behind || wait != "" || forAge && early && s.Unheard() {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return forAge && routable && !s.informed
+}
+
+// operatorWait describes a hold on retention that may need an operator, or returns "".
+func (s *Service) operatorWait() string {
+	switch {
+	case s.broker.AwaitsTables():
+		return "no messages are deleted until another replica has supplied the metadata that this broker has lost: " +
+			"start one, with an empty directory if its own is lost"
+	case s.broker.KeepUnconsumed && s.Unheard():
+		return "no messages are deleted until every broker group has responded with its subscriptions: start the stopped ones, or remove them"
+	}
+	return ""
+}
+
+// WhyKept returns what keeps retention from freeing the disk, each reason after "; ".
+func (s *Service) WhyKept() string {
+	if wait := s.operatorWait(); wait != "" {
+		return s.broker.WhyKept() + "; " + wait
+	}
+	return s.broker.WhyKept()
+}
+
+// Unheard reports whether another broker group of PocketMQ may have subscriptions that the broker has never read.
+func (s *Service) Unheard() bool {
+	list := s.List()
+	return slices.ContainsFunc(s.others(list), func(key string) bool { return list[key].CatchesUp && !s.broker.Heard(key) })
+}
