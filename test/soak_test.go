@@ -310,7 +310,7 @@ func (s *soak) cycle(begin time.Time) soakSample {
 	return sample
 }
 
-// phase runs cycles for d, and returns the medians and the maxima of the last samples.
+// phase runs cycles for d, and returns the medians of the last samples and the maxima of all.
 func (s *soak) phase(name string, begin time.Time, d time.Duration) (median, most soakSample) {
 	var heap, goroutines, files []int64
 	for end := time.Now().Add(d); len(heap) == 0 || time.Now().Before(end); {
@@ -323,11 +323,8 @@ func (s *soak) phase(name string, begin time.Time, d time.Duration) (median, mos
 		require.NoError(s, errors.Join(pprof.WriteHeapProfile(f), f.Close()))
 	}
 	n := min(len(heap), soakWindow)
-	ranked := func(rank int) soakSample {
-		of := func(values []int64) int64 { return slices.Sorted(slices.Values(values[len(values)-n:]))[rank] }
-		return soakSample{of(heap), of(goroutines), of(files)}
-	}
-	return ranked(n / 2), ranked(n - 1)
+	late := func(values []int64) int64 { return slices.Sorted(slices.Values(values[len(values)-n:]))[n/2] }
+	return soakSample{late(heap), late(goroutines), late(files)}, soakSample{slices.Max(heap), slices.Max(goroutines), slices.Max(files)}
 }
 
 func (s *soak) run() {
@@ -336,7 +333,7 @@ func (s *soak) run() {
 	end, _ := s.phase("end", begin, *soakFor)
 	s.Logf("growth: heap %+.1f%%, goroutines %+d, files %+d", 100*float64(end.heap-warm.heap)/float64(warm.heap), end.goroutines-warm.goroutines, end.files-warm.files)
 	assert.LessOrEqual(s, end.heap, warm.heap*11/10, "live heap")
-	// These vary with the master and with the log files that readers have open.
+	// These vary with the master and with the log files that readers have open, and may stay low for a whole soakWindow.
 	assert.LessOrEqual(s, end.goroutines, most.goroutines, "goroutines")
 	assert.LessOrEqual(s, end.files, most.files, "open files")
 }
