@@ -289,6 +289,56 @@ func TestAMasterThatLostItsTablesDeletesNothingUntilItsSlaveIsBack(t *testing.T)
 	}
 }
 
+func TestWhatAMasterChangesWithoutItsTablesDoesNotReplaceTheSlavesCopy(t *testing.T) {
+	for layout, members := range map[string][]pocketmq.BrokerGroup{"pair": pair(1, pocketmq.BrokerConfig{}), "failover": trio()} {
+		t.Run(layout, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				members[0].Config.Retention, members[0].Config.CommitLogFileSize = shortRetention, smallFile
+				c := run(t, pocketmq.ClusterConfig{Groups: members, Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+				ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
+				send := func(topic string) {
+					_, err := p.Send(ctx, text(topic, "kept"))
+					require.NoError(t, err)
+				}
+				for _, topic := range []string{"ordered", "empty"} {
+					require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: topic, ReadQueues: 1, Order: topic == "ordered", Retention: -1}))
+				}
+				require.NoError(t, admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+				require.NoError(t, admin.CreateSubscription(ctx, "g", "ordered"))
+				fillT(t, c, 0, 200)
+				time.Sleep(time.Minute + 2*pastRetention) // the log no longer has their records
+				send("ordered")
+				time.Sleep(time.Second)
+				for id := members[0].Slaves; id >= 0; id-- {
+					require.NoError(t, c.Kill("broker-a", int64(id)))
+				}
+				removeAtMember(t, c, 0, "config/topics.json*")
+				removeAtMember(t, c, 0, "config/subscriptionGroup.json*")
+				require.NoError(t, c.Restart(ctx, "broker-a", 0))
+				time.Sleep(time.Minute) // its registration marks the ordered topic
+				if layout == "pair" {   // with failover it lacks a quorum for these
+					send("empty")
+					require.NoError(t, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("empty"),
+						Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }}).Close())
+				}
+				assert.ErrorContains(t, admin.UpdateTopic(ctx, "ordered", pocketmq.TopicUpdate{ReadQueues: new(2)}), "has lost metadata")
+
+				for id := range members[0].Slaves {
+					require.NoError(t, c.Restart(ctx, "broker-a", int64(id+1)))
+				}
+				time.Sleep(time.Minute)
+				for _, topic := range []string{"ordered", "empty"} {
+					assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, topic), topic)
+				}
+				subscriptions, err := admin.Subscriptions(ctx, "g")
+				require.NoError(t, err)
+				assert.Len(t, subscriptions, map[string]int{"pair": 2, "failover": 1}[layout])
+				assert.NoError(t, admin.UpdateTopic(ctx, "ordered", pocketmq.TopicUpdate{ReadQueues: new(2)}))
+			})
+		})
+	}
+}
+
 func TestAFullMasterNamesItsWaitForLostTables(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { p.config.Retention, p.config.MaxBytes = shortRetention, 4<<20 })

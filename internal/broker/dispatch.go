@@ -192,8 +192,9 @@ func (c *conn) serveMetadata(ctx context.Context, route node.Route, q protocol.R
 	if err := replica.AwaitsLog(); err != nil && route.Traits&(node.MasterOnly|node.ExportsTables) != 0 {
 		return nil, err
 	}
-	if route.Traits&node.ExportsTables != 0 {
-		if err := replica.RestoreTables(ctx, q.Info().Code == protocol.CodeReadSnapshot); err != nil {
+	edits := route.Traits&(node.Replicated|node.MasterOnly|node.GivesUp) == node.Replicated|node.MasterOnly && replica.AwaitsTables()
+	if edits || route.Traits&node.ExportsTables != 0 {
+		if err := replica.RestoreTables(ctx, edits || q.Info().Code == protocol.CodeReadSnapshot); err != nil {
 			return nil, err
 		}
 	}

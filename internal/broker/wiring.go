@@ -159,7 +159,7 @@ func (b *Broker) wireCore() error {
 			b.pullers.DeleteTopic(topic)
 			b.stats.DropTopic(topic)
 		},
-		Append: func(body []byte) error { return b.replica.AppendChange(body) },
+		Append: func(body []byte) error { return b.replica.AppendChange(body) }, AwaitsTables: func() bool { return b.replica.AwaitsTables() },
 	})
 	cfg.Replication.Transport, cfg.Replication.NameServers = outgoing, cfg.NameServers
 	if at, err := netip.ParseAddrPort(cfg.Advertise); err == nil { // its port is that for clients

@@ -72,11 +72,12 @@ func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 		return records[len(records)-1]
 	}
 	topics, settings, moves := m.Topics.Unlogged(), m.Groups.Unlogged(), m.Offsets.Unlogged()
+	guessed := m.hooks.AwaitsTables() // whole entries would replace the slaves' intact ones, which take a snapshot afterwards
 	for _, t := range topics {
 		c := withRoom(1)
 		if c.TopicRevision = t.Revision; t.Deleted {
 			c.DeletedTopics = append(c.DeletedTopics, t.Name)
-		} else {
+		} else if !guessed {
 			c.Topics = append(c.Topics, t.Value)
 		}
 	}
@@ -85,9 +86,9 @@ func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 		switch c.GroupRevision = g.Revision; {
 		case g.Deleted:
 			c.DeletedGroups = append(c.DeletedGroups, g.Name)
-		case g.Parts == nil:
+		case g.Parts == nil && !guessed:
 			c.Groups = append(c.Groups, g.Value)
-		default:
+		case g.Parts != nil:
 			needed = needed || len(g.Value.Records) > maxSavedRecords
 			slices.Sort(g.Parts)
 			for _, topic := range slices.Compact(g.Parts) {

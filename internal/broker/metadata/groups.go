@@ -124,9 +124,3 @@ func (m *Metadata) SetRequestMode(mode protocol.GroupRequestMode) error {
 	}
 	return nil
 }
-
-func (m *Metadata) editGroups(configs []protocol.GroupConfig) error {
-	changed, err := m.Groups.Edit(time.Now(), configs)
-	m.notify(applied{groups: changed.Put})
-	return err
-}

@@ -75,7 +75,13 @@ func (m *Metadata) Restore(lost TableSet, s snapshot.Snapshot, epoch int64) erro
 		errs[0] = errors.Join(err, m.CreateConfiguredTopics())
 	}
 	if lost&GroupTable != 0 {
-		errs[1] = m.editGroups(slices.DeleteFunc(s.Groups.Values, func(c protocol.GroupConfig) bool { return slices.Contains(newerGroups, c.Name) }))
+		configs := slices.DeleteFunc(s.Groups.Values, func(c protocol.GroupConfig) bool { return slices.Contains(newerGroups, c.Name) })
+		for i, c := range configs {
+			configs[i].Records = m.Records(c.Name).Merge(c.Records...)
+		}
+		changed, err := m.Groups.Edit(time.Now(), configs)
+		m.notify(applied{groups: changed.Put})
+		errs[1] = err
 	}
 	if lost&OffsetTable != 0 {
 		waits := make(map[protocol.GroupOffset]bool) // a merge would end these resets

@@ -47,18 +47,15 @@ func (m *Metadata) Promote(epoch int64, lost TableSet) error {
 	st, now := m.storage.Store(), time.Now()
 	// Without a copy from the last master, the table may have changes that the log has lost. Earlier
 	// releases log a topic after its messages.
-	mayLag := m.topicsAt.Load() == 0 || m.Topics.Revision()>>statefile.EpochShift == 0
+	mayLag := lost&TopicTable != 0 || m.topicsAt.Load() == 0 || m.Topics.Revision()>>statefile.EpochShift == 0
 	m.ClampOffsets()
-	var topicsErr error
-	if lost&(TopicTable|GroupTable) != 0 { // before Begin, or records of these entries would replace the slaves' intact ones
-		topicsErr = errors.Join(m.InferTopicsAfter(m.topicsAt.Load()), m.ApplyConfig())
-	}
 	m.Begin(epoch, m.Interrupted(lost))
 	n, delaysErr := m.Delays.Clamp(now, func(level int) int64 { return st.MaxOffset(message.ScheduleTopic, level) })
 	if n > 0 {
 		m.env.Log.Warn("delay offsets beyond the end of their queues were lowered", "offsets", n)
 	}
-	if mayLag && topicsErr == nil {
+	var topicsErr error
+	if mayLag {
 		topicsErr = m.InferTopicsAfter(m.topicsAt.Load())
 	}
 	return errors.Join(delaysErr, topicsErr, m.SaveLowered(),

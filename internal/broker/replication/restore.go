@@ -231,7 +231,7 @@ func (r *Replica) RestoreTables(ctx context.Context, required bool) error {
 	case errors.Is(absent, protocol.ErrNotSupported):
 		r.noTableSource.Store(true)
 	case lost != 0 && (absent != nil || required && r.AwaitsTables()):
-		return protocol.Errorf(protocol.SystemError, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(),
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(),
 			cmp.Or(absent, errors.New("start one, with an empty directory if its own is lost")))
 	}
 	return nil
