@@ -45,7 +45,9 @@ func (g *Group) WaitInSync(ctx context.Context) (masterID int64, _ error) {
 	err := g.await(ctx, func() bool {
 		now := g.Master()
 		if now == nil {
-			missing = "it has no master"
+			if missing = "it has no master"; g.Controller != nil {
+				missing += " (start its in-sync replicas; if they have lost their data or config directory, call Cluster.ElectUnclean)"
+			}
 			return false
 		}
 		r := now.Replica()
