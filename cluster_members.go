@@ -146,6 +146,9 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 	if err := s.Start(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.inheritOrders(s, i); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if i < len(c.servers) {
@@ -154,6 +157,18 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 		c.servers = append(c.servers, s)
 	}
 	return s, nil
+}
+
+// inheritOrders keeps keys on their queues at a name server that is added as number i.
+func (c *Cluster) inheritOrders(s *NameServer, i int) error {
+	c.mu.Lock()
+	others := slices.Clone(c.servers)
+	c.mu.Unlock()
+	if i == 0 || i < len(others) {
+		return nil
+	}
+	running := slices.IndexFunc(others, func(other *NameServer) bool { return other.life.Check() == nil })
+	return s.run.Load().InheritOrders(others[max(running, 0)].run.Load())
 }
 
 // startGroups starts the stored broker groups, and then the new ones, which copy their settings.

@@ -272,6 +272,42 @@ func TestAnUpdateAddsNoBrokerGroupToAnOrderThatWasRemoved(t *testing.T) {
 	}
 }
 
+func TestAnUpdateOfOtherSettingsMovesNoKey(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 2}}
+		c, ctx := run(t, cfg), t.Context()
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Order: new(true)}))
+		stop(t, c)
+		cfg.Topics = map[string]int{"T": 4}
+		c = run(t, cfg)
+		orderAfter := func(u pocketmq.TopicUpdate) string {
+			require.NoError(t, c.Admin().UpdateTopic(ctx, "T", u))
+			route, err := c.Admin().Route(ctx, "T")
+			require.NoError(t, err)
+			return route.OrderConf
+		}
+		assert.Equal(t, "broker-a:2", orderAfter(pocketmq.TopicUpdate{Retention: time.Hour}))
+		assert.Equal(t, "broker-a:4", orderAfter(pocketmq.TopicUpdate{WriteQueues: new(4)}))
+	})
+}
+
+func TestANewNameServerOfAClusterHasTheOrders(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir()}
+		c := run(t, cfg)
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Order: true}))
+		stop(t, c)
+		cfg.NameServers = 2
+		c = run(t, cfg)
+		require.NoError(t, c.KillNameServer(0))
+		require.NoError(t, c.AddNameServer(t.Context()))
+		for _, i := range []int{1, 2} {
+			order, _ := getKV(dialNameServer(t, c, i), protocol.NamespaceOrderTopic, "T")
+			assert.Equal(t, "broker-a:2", order, "name server %d", i)
+		}
+	})
+}
+
 func TestDeletedTopicIsNoLongerOrdered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{NameServers: 2})

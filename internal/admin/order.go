@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/protocol"
@@ -25,8 +26,15 @@ func parseOrderConf(text string) orderConf {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ';' })
 }
 
-func (c orderConf) has(broker string) bool {
-	return slices.ContainsFunc(c, func(entry string) bool { return brokerOf(entry) == broker })
+// queues returns the number in a broker group's entry, or 0 without one.
+func (c orderConf) queues(broker string) int {
+	for _, entry := range c {
+		if count, ok := strings.CutPrefix(entry, broker+":"); ok {
+			n, _ := strconv.Atoi(count) // clients ignore a malformed entry too
+			return n
+		}
+	}
+	return 0
 }
 
 // orderScope selects the broker groups whose entries a change replaces. nil selects all.
@@ -65,7 +73,7 @@ func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers 
 		}
 		c = parseOrderConf(old).without(scope)
 		for _, name := range namesOf(stopped, among(brokers)) {
-			if parseOrderConf(old).has(name) {
+			if parseOrderConf(old).queues(name) > 0 {
 				c = append(c, fmt.Sprintf("%s:%d", name, queues))
 			}
 		}

@@ -82,10 +82,11 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 // editTopic is UpdateTopic at some masters. all are the topic's broker groups, and explicit means that the caller has named the masters.
 func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, masters []master, all []protocol.BrokerData, explicit bool, edit TopicEdit) error {
 	topic, groups := partial.Name, slices.DeleteFunc(slices.Clone(all), isStopped)
-	order, _, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
+	stored, _, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
 	if err != nil {
 		return err
 	}
+	order := parseOrderConf(stored)
 	var configs []protocol.TopicConfig
 	for _, m := range masters {
 		source, attributes := m, make(map[string]string)
@@ -111,8 +112,8 @@ func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, mas
 		}
 		maps.Copy(attributes, partial.Attributes.Map())
 		c.Attributes = protocol.AttributesOf(attributes)
-		if order != "" { // brokers mark a topic that is ordered anywhere
-			c.Order = parseOrderConf(order).has(source.name)
+		if len(order) > 0 { // brokers mark a topic that is ordered anywhere
+			c.Order = order.queues(source.name) > 0
 		}
 		ordered := c.Order
 		if err := edit(m.name, &c); err != nil {
@@ -125,7 +126,8 @@ func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, mas
 	}
 	changed := ""
 	for i, m := range masters {
-		if err := a.putTopic(ctx, configs[i], []string{m.name}); err != nil {
+		inOrder := cmp.Or(partial.WriteQueues, order.queues(m.name), configs[i].WriteQueues) // another count would move keys
+		if err := a.putTopic(ctx, configs[i], []string{m.name}, inOrder); err != nil {
 			text := err.Error()
 			if e, ok := errors.AsType[*protocol.Error](err); ok {
 				text = m.name + " refuses the change: " + e.Remark

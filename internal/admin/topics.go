@@ -22,10 +22,11 @@ func (a *Admin) CreateTopic(ctx context.Context, t protocol.TopicConfig, groups 
 	if err := a.requireNewTopic(ctx, t.Name); err != nil {
 		return err
 	}
-	return a.putTopic(ctx, t, groups)
+	return a.putTopic(ctx, t, groups, t.WriteQueues)
 }
 
-func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []string) error {
+// putTopic gives each broker group orderQueues in the order, if t has one.
+func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []string, orderQueues int) error {
 	ctx, cancel := a.limit(ctx)
 	defer cancel()
 	brokers, stopped, err := a.reach(ctx, groups)
@@ -58,7 +59,7 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	if t.Order {
-		err = a.addOrder(ctx, t.Name, t.WriteQueues, brokers, stopped, scope)
+		err = a.addOrder(ctx, t.Name, orderQueues, brokers, stopped, scope)
 	} else if removes {
 		if err = a.putOrder(ctx, t.Name, rest); err == nil && len(rest) == 0 && len(groups) > 0 {
 			err = a.unmarkOrdered(ctx, t.Name)

@@ -25,6 +25,11 @@ func openKV(cfg Config) (*kvconfig.Table, error) {
 	return kvconfig.Open(kvconfig.Options{File: file, NoSync: cfg.NoSync, Logger: cfg.Log})
 }
 
+// InheritOrders gives a name server that has never stored a topic's order those of another one.
+func (s *Server) InheritOrders(from *Server) error {
+	return s.kv.Inherit(from.kv, protocol.NamespaceOrderTopic)
+}
+
 // handleKV registers the commands about the KV configuration.
 func (s *Server) handleKV() {
 	node.Handle(s.mux, s.putKVConfig, access.Admin)

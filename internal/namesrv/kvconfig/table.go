@@ -117,6 +117,20 @@ func (t *Table) Put(namespace, key, value string) (changed bool, err error) {
 	return true, nil
 }
 
+// Inherit copies a namespace of another table in one save, unless t has ever had it.
+func (t *Table) Inherit(from *Table, namespace string) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	old := *t.spaces.Load()
+	entries, _ := from.List(namespace)
+	if _, had := old[namespace]; had || len(entries) == 0 {
+		return nil
+	}
+	s := old.with(namespace)
+	s[namespace] = entries
+	return t.commitLocked(s)
+}
+
 // Delete removes a value and reports whether it existed. The value is kept if the save
 // fails. Java: KVConfigManager.deleteKVConfig.
 func (t *Table) Delete(namespace, key string) (deleted bool, err error) {
