@@ -296,10 +296,6 @@ func TestWhatAMasterChangesWithoutItsTablesDoesNotReplaceTheSlavesCopy(t *testin
 				members[0].Config.Retention, members[0].Config.CommitLogFileSize = shortRetention, smallFile
 				c := run(t, pocketmq.ClusterConfig{Groups: members, Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
 				ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
-				send := func(topic string) {
-					_, err := p.Send(ctx, text(topic, "kept"))
-					require.NoError(t, err)
-				}
 				for _, topic := range []string{"ordered", "empty"} {
 					require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: topic, ReadQueues: 1, Order: topic == "ordered", Retention: -1}))
 				}
@@ -307,7 +303,8 @@ func TestWhatAMasterChangesWithoutItsTablesDoesNotReplaceTheSlavesCopy(t *testin
 				require.NoError(t, admin.CreateSubscription(ctx, "g", "ordered"))
 				fillT(t, c, 0, 200)
 				time.Sleep(time.Minute + 2*pastRetention) // the log no longer has their records
-				send("ordered")
+				_, err := p.Send(ctx, text("ordered", "kept"))
+				require.NoError(t, err)
 				time.Sleep(time.Second)
 				for id := members[0].Slaves; id >= 0; id-- {
 					require.NoError(t, c.Kill("broker-a", int64(id)))
@@ -317,8 +314,10 @@ func TestWhatAMasterChangesWithoutItsTablesDoesNotReplaceTheSlavesCopy(t *testin
 				require.NoError(t, c.Restart(ctx, "broker-a", 0))
 				time.Sleep(time.Minute) // its registration marks the ordered topic
 				if layout == "pair" {   // with failover it lacks a quorum for these
-					send("empty")
-					require.NoError(t, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("empty"),
+					_, err := p.Send(ctx, text("empty", "would be stored without the topic's attributes"))
+					assert.ErrorContains(t, err, "has lost metadata")
+					assert.ErrorContains(t, admin.DeleteSubscription(ctx, "g", "ordered"), "has lost metadata")
+					require.NoError(t, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"),
 						Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }}).Close())
 				}
 				assert.ErrorContains(t, admin.UpdateTopic(ctx, "ordered", pocketmq.TopicUpdate{ReadQueues: new(2)}), "has lost metadata")
@@ -337,6 +336,31 @@ func TestWhatAMasterChangesWithoutItsTablesDoesNotReplaceTheSlavesCopy(t *testin
 			})
 		})
 	}
+}
+
+func TestAMissedUpdateWaitsForLostTables(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var log lockedBuffer
+		ctx, p := t.Context(), startProcesses(t, pocketmq.InMemory(), func(p *processes) { p.config.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		require.NoError(t, p.admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "U"}))
+		replica := p.startMember("b", 1) // so the log has no record of the topic
+		require.NoError(t, p.send(p.brokers["b"], acl.Credentials{}))
+		time.Sleep(time.Minute)
+		require.NoError(t, replica.Close())
+		p.stop("b")
+		require.NoError(t, os.RemoveAll(filepath.Join(p.brokers["b"].Dir(), "config")))
+		require.NoError(t, p.admin.UpdateTopic(ctx, "U", pocketmq.TopicUpdate{Retention: -1}))
+		p.start("b")
+		time.Sleep(time.Minute)
+		assert.Regexp(t, "holds back requests.*has lost metadata", log.String())
+
+		p.startMember("b", 1)
+		time.Sleep(time.Minute)
+		settings, err := p.admin.TopicSettings(ctx, "U")
+		require.NoError(t, err)
+		require.Len(t, settings, 2)
+		assert.Equal(t, []time.Duration{-1, -1}, []time.Duration{settings[0].Retention, settings[1].Retention})
+	})
 }
 
 func TestAFullMasterNamesItsWaitForLostTables(t *testing.T) {

@@ -192,9 +192,10 @@ func (c *conn) serveMetadata(ctx context.Context, route node.Route, q protocol.R
 	if err := replica.AwaitsLog(); err != nil && route.Traits&(node.MasterOnly|node.ExportsTables) != 0 {
 		return nil, err
 	}
-	edits := route.Traits&(node.Replicated|node.MasterOnly|node.GivesUp) == node.Replicated|node.MasterOnly && replica.AwaitsTables()
+	code, change := q.Info().Code, route.Traits&node.Replicated != 0 && route.Traits&node.MasterOnly != 0
+	edits := change && (route.Traits&node.GivesUp == 0 || code == protocol.CodeUpdateSubscription) && replica.AwaitsTables() // these read entries
 	if edits || route.Traits&node.ExportsTables != 0 {
-		if err := replica.RestoreTables(ctx, edits || q.Info().Code == protocol.CodeReadSnapshot); err != nil {
+		if err := replica.RestoreTables(ctx, edits || code == protocol.CodeReadSnapshot); err != nil {
 			return nil, err
 		}
 	}

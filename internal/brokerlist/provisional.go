@@ -20,6 +20,7 @@ type Origin struct {
 	Found       bool   // a group that was read has the topic
 	Unread      string // the groups that may have the topic and were not read, as in AttrProvisional
 	CompactedAt string // a stopped group that has it as a compacted topic
+	Refusal     error  // why a send must not create it
 }
 
 // IsProvisional reports whether a topic's stored attributes have the mark AttrProvisional.

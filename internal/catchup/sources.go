@@ -54,7 +54,7 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 	origins := make(map[string]brokerlist.Origin)
 	for _, topic := range topics {
 		attributes, read := attributesOf(topic, sources)
-		origin := brokerlist.Origin{Attributes: attributes}
+		origin := brokerlist.Origin{Attributes: attributes, Refusal: s.lacksTables()} // its slave may have it as a compacted topic
 		var unread []string
 		origin.Found = slices.ContainsFunc(sources, func(src Source) bool { _, has := src.Attributes[topic]; return has })
 		for _, key := range s.others(list) {
@@ -63,7 +63,8 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 				unread = append(unread, key)
 			}
 			if e.Compacted[topic] > 0 && !e.Deletes(topic) && !isRunning(key) {
-				origin.CompactedAt = key
+				origin.CompactedAt, origin.Refusal = key, protocol.Errorf(protocol.ServiceNotAvailable, // the keys would move
+					"topic[%s] is compacted, and its broker group %s is stopped: start it, or remove it with Admin.RemoveBroker", topic, key)
 			}
 		}
 		if origin.Unread = strings.Join(unread, ";"); !current {

@@ -277,9 +277,8 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 		return protocol.TopicConfig{}, false, err
 	}
 	elsewhere := t.elsewhere(config)
-	if group := elsewhere[name].CompactedAt; group != "" { // the keys would move
-		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.ServiceNotAvailable,
-			"topic[%s] is compacted, and its broker group %s is stopped: start it, or remove it with Admin.RemoveBroker", name, group)
+	if err := elsewhere[name].Refusal; err != nil {
+		return protocol.TopicConfig{}, false, err
 	}
 	diff, err := t.Update(now, func(tx *tx) error {
 		config.Attributes, config.Incarnation = elsewhere[name].Attributes, t.o.NewIncarnation()
