@@ -46,7 +46,7 @@ func (g *Group) WaitInSync(ctx context.Context) (masterID int64, _ error) {
 		now := g.Master()
 		if now == nil {
 			if missing = "it has no master"; g.Controller != nil {
-				missing += " (start its in-sync replicas; if they have lost their data or config directory, call Cluster.ElectUnclean)"
+				missing += " (start its in-sync replicas; if they have lost their files, choose the master with Cluster.ElectUnclean)"
 			}
 			return false
 		}
