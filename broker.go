@@ -334,7 +334,7 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 		CatchUp: catchup.Config{
 			Dir: applied, RestoredDir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral,
 			InCluster: w.inCluster, Access: policy, Credentials: cfg.Credentials,
-			IsNew: cfg.ID == protocol.MasterID && !datadir.HasLog(cfg.Dir) && !w.slaveHasLog, NewGroups: w.newGroups,
+			IsNew: cfg.ID == protocol.MasterID && !datadir.HasLog(cfg.Dir) && !w.slaveHasLog && !w.newCluster, NewGroups: w.newGroups,
 		},
 		Replication: replication.Config{
 			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller, Closing: w.closing,

@@ -100,8 +100,8 @@ type timing struct {
 }
 
 // fields lists every field of t except the levels.
-func (t *Timings) fields() []timing {
-	return []timing{
+func (t *Timings) fields() [32]timing {
+	return [...]timing{
 		{"BrokerRegister", &t.BrokerRegister, 30 * time.Second},
 		{"BrokerExpire", &t.BrokerExpire, 120 * time.Second},
 		{"BrokerScanDelay", &t.BrokerScanDelay, 5 * time.Second},
@@ -177,7 +177,7 @@ func (t Timings) withDefaults() Timings { return t.over(DefaultTimings()) }
 // withoutPresetChecks clears the transaction timings that a preset has filled in with the default
 // mode's values, so that the mode chooses them. A preset sets every interval.
 func (t Timings) withoutPresetChecks() Timings {
-	if slices.ContainsFunc(t.fields(), func(e timing) bool { return *e.d == 0 }) {
+	if fields := t.fields(); slices.ContainsFunc(fields[:], func(e timing) bool { return *e.d == 0 }) {
 		return t
 	}
 	preset := DefaultTimings()

@@ -272,6 +272,37 @@ func TestAnUpdateAddsNoBrokerGroupToAnOrderThatWasRemoved(t *testing.T) {
 	}
 }
 
+func TestAGroupThatMissedTheRemovalOfAnOrderDoesNotBringItBack(t *testing.T) {
+	for _, missed := range []string{"stopped", "refused"} {
+		t.Run(missed, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
+				ctx, admin := t.Context(), c.Admin()
+				unorder := func(broker string) error {
+					return admin.UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Order: new(false), Brokers: []string{broker}})
+				}
+				require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Order: true}))
+				require.NoError(t, unorder("a"))
+				time.Sleep(time.Minute) // a's registration marks the topic again
+				if missed == "stopped" {
+					require.NoError(t, c.Kill("a", 0))
+					require.NoError(t, unorder("b"))
+					require.NoError(t, c.Restart(ctx, "a", 0))
+				} else {
+					fault := c.Inject(pocketmq.Fault{Code: protocol.CodeCreateTopic, Node: "a", Err: &pocketmq.Error{Code: protocol.SystemError, Remark: "disk full"}})
+					require.ErrorContains(t, unorder("b"), "disk full")
+					fault.Remove()
+				}
+				require.NoError(t, admin.UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+				route, err := admin.Route(ctx, "T")
+				require.NoError(t, err)
+				assert.Empty(t, route.OrderConf)
+				assert.False(t, flagged(t, c, "a", "T"))
+			})
+		})
+	}
+}
+
 func TestAnUpdateOfOtherSettingsMovesNoKey(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 2}}

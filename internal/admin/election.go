@@ -135,15 +135,21 @@ func callUntilReplaced[R any](ctx context.Context, a *Admin, m master, q protoco
 	ctx, cancel := context.WithCancel(ctx)
 	var replaced bool
 	var watch sync.WaitGroup
-	watch.Go(func() {
-		for !replaced && node.Sleep(ctx, masterCheck) == nil {
+	watch.Add(1)
+	slow := time.AfterFunc(masterCheck, func() { // a quick call needs no goroutine
+		defer watch.Done()
+		defer cancel()
+		for {
 			addr, ok := a.lookUp(ctx, m.name).Addrs[protocol.MasterID]
-			replaced = ok && addr != *m.addr
+			if replaced = ok && addr != *m.addr; replaced || node.Sleep(ctx, masterCheck) != nil {
+				return
+			}
 		}
-		cancel()
 	})
 	resp, err := client.Call(ctx, a.client, *m.addr, q)
-	cancel()
+	if cancel(); slow.Stop() {
+		watch.Done()
+	}
 	if watch.Wait(); replaced && errors.Is(err, context.Canceled) {
 		err = fmt.Errorf("the master of %s at %s was replaced before it responded: %w", m.name, *m.addr, protocol.ErrUnknownOutcome)
 	}

@@ -210,16 +210,23 @@ func (a *Admin) CloneOffsets(ctx context.Context, from, to, topic string) (err e
 }
 
 // hasSnapshots reports whether a master is a PocketMQ broker whose offsets may exceed one response.
-func (a *Admin) hasSnapshots(ctx context.Context, m master) bool {
+func (a *Admin) hasSnapshots(ctx context.Context, m master) (bool, error) {
 	empty, err := callMaster(ctx, a, m, &protocol.ReadSnapshotRequest{})
-	return err == nil && empty.Position > 0
+	if errors.Is(err, protocol.ErrNotMaster) { // it has used up the time
+		return false, err
+	}
+	return err == nil && empty.Position > 0, nil
 }
 
 // cloneAt copies offsets on one broker. It names each topic for RocketMQ, which copies
 // nothing for the topic "". Only PocketMQ reports a position.
 func (a *Admin) cloneAt(ctx context.Context, m master, from, to, topic string) error {
 	var topics []string
-	if topic == "" && !a.hasSnapshots(ctx, m) {
+	if topic != "" {
+		topics = []string{topic}
+	} else if paged, err := a.hasSnapshots(ctx, m); err != nil {
+		return err
+	} else if !paged {
 		all, err := callMaster(ctx, a, m, &protocol.GetAllConsumerOffsetRequest{})
 		if err != nil {
 			return err

@@ -30,7 +30,7 @@ func parseOrderConf(text string) orderConf {
 func (c orderConf) queues(broker string) int {
 	for _, entry := range c {
 		if count, ok := strings.CutPrefix(entry, broker+":"); ok {
-			n, _ := strconv.Atoi(count) // clients ignore a malformed entry too
+			n, _ := strconv.Atoi(count) // a malformed entry counts as none
 			return n
 		}
 	}

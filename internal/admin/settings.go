@@ -112,10 +112,8 @@ func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, mas
 		}
 		maps.Copy(attributes, partial.Attributes.Map())
 		c.Attributes = protocol.AttributesOf(attributes)
-		if len(order) > 0 { // brokers mark a topic that is ordered anywhere
-			c.Order = order.queues(source.name) > 0
-		}
-		ordered := c.Order
+		ordered := order.queues(source.name) > 0 // a broker's mark is also set for an order elsewhere, and can outlast it
+		c.Order = ordered
 		if err := edit(m.name, &c); err != nil {
 			return err
 		}

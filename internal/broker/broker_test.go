@@ -54,17 +54,19 @@ func TestCommandsKeepTheirTraits(t *testing.T) {
 		node.MasterOnly: {
 			protocol.CodeSendMessage, protocol.CodeConsumerSendMsgBack, protocol.CodeLockQueues, protocol.CodeUnlockQueues,
 		},
-		node.MasterOnly | node.Replicated: {
-			protocol.CodeCreateTopic, protocol.CodeCreateTopicList,
-			protocol.CodeUpdateGroup, protocol.CodeUpdateGroupList, protocol.CodeCloneGroupOffset,
+		node.MasterOnly | node.Replicated | node.NeedsSettings: {
+			protocol.CodeCreateTopic, protocol.CodeCreateTopicList, protocol.CodeUpdateGroup, protocol.CodeUpdateGroupList, protocol.CodeSetRequestMode,
 		},
+		node.MasterOnly | node.Replicated | node.NeedsSettings | node.NeedsOffsets: {protocol.CodeCloneGroupOffset},
+		node.MasterOnly | node.Replicated | node.NeedsSettings | node.GivesUp:      {protocol.CodeUpdateSubscription},
 		node.MasterOnly | node.Replicated | node.GivesUp: {
-			protocol.CodeDeleteTopic, protocol.CodeResetOffset, protocol.CodeDeleteGroup, protocol.CodeUpdateSubscription,
+			protocol.CodeDeleteTopic, protocol.CodeResetOffset, protocol.CodeDeleteGroup,
 		},
-		node.MasterOnlyAtShutdown | node.Replicated: {protocol.CodeUpdateConsumerOffset},
-		node.ExportsTables | node.WholeLog:          {protocol.CodeGetAllTopicConfig},
+		node.ExportsTables | node.NeedsSettings | node.NeedsOffsets: {protocol.CodeReadSnapshot},
+		node.MasterOnlyAtShutdown | node.Replicated:                 {protocol.CodeUpdateConsumerOffset},
+		node.ExportsTables | node.WholeLog:                          {protocol.CodeGetAllTopicConfig},
 		node.ExportsTables: {
-			protocol.CodeGetAllGroupConfig, protocol.CodeGetAllConsumerOffset, protocol.CodeReadSnapshot,
+			protocol.CodeGetAllGroupConfig, protocol.CodeGetAllConsumerOffset,
 		},
 		node.NoLease: {
 			protocol.CodeHeartbeat, protocol.CodeUnregisterClient, protocol.CodeGetConsumerList, protocol.CodeGetConsumerConnection,

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -192,10 +193,8 @@ func (c *conn) serveMetadata(ctx context.Context, route node.Route, q protocol.R
 	if err := replica.AwaitsLog(); err != nil && route.Traits&(node.MasterOnly|node.ExportsTables) != 0 {
 		return nil, err
 	}
-	code, change := q.Info().Code, route.Traits&node.Replicated != 0 && route.Traits&node.MasterOnly != 0
-	edits := change && (route.Traits&node.GivesUp == 0 || code == protocol.CodeUpdateSubscription) && replica.AwaitsTables() // these read entries
-	if edits || route.Traits&node.ExportsTables != 0 {
-		if err := replica.RestoreTables(ctx, edits || code == protocol.CodeReadSnapshot); err != nil {
+	if needs := metadata.NeededBy(route.Traits); route.Traits&node.ExportsTables != 0 || replica.AwaitsTables(needs) != nil {
+		if err := replica.RestoreTables(ctx, needs); err != nil {
 			return nil, err
 		}
 	}

@@ -119,7 +119,6 @@ func (b *Broker) wireCore() error {
 	cfg := &b.cfg
 	b.catchUp = catchup.New(b.env, cfg.CatchUp)
 	cfg.Metadata.Failover, cfg.Metadata.FS, cfg.Metadata.Elsewhere = cfg.Store.Confirming, &b.disk, b.catchUp.LookUp
-	b.state.NoteTables(cfg.Metadata.Inspect())
 	tables, err := metadata.OpenTables(b.env, cfg.Metadata)
 	if err != nil {
 		return err
@@ -159,8 +158,10 @@ func (b *Broker) wireCore() error {
 			b.pullers.DeleteTopic(topic)
 			b.stats.DropTopic(topic)
 		},
-		Append: func(body []byte) error { return b.replica.AppendChange(body) }, AwaitsTables: func() bool { return b.replica.AwaitsTables() },
+		Append:       func(body []byte) error { return b.replica.AppendChange(body) },
+		AwaitsTables: func(lost metadata.TableSet) error { return b.replica.AwaitsTables(lost) },
 	})
+	b.state.NoteTables(b.meta.Files())
 	cfg.Replication.Transport, cfg.Replication.NameServers = outgoing, cfg.NameServers
 	if at, err := netip.ParseAddrPort(cfg.Advertise); err == nil { // its port is that for clients
 		cfg.Replication.Advertise = netip.AddrPortFrom(at.Addr(), 0).String()
@@ -233,16 +234,18 @@ func (b *Broker) wireFeatures() {
 	own := &conn{broker: b, session: node.NewSession(b.lastSession.Add(1), protocol.Session{Node: b.name}, cfg.Access.Own())}
 	b.catchUp.Attach(b.mux, catchup.Broker{
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
-		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog, AwaitsTables: b.replica.AwaitsTables,
-		Heard: func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
+		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog,
+		AwaitsTables: func(needs node.Traits) error { return b.replica.AwaitsTables(metadata.NeededBy(needs)) },
+		Heard:        func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
 		Role:        func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
-		Provisional: b.meta.Topics.Provisional, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit, WhyKept: b.retention.WhyFull,
+		Provisional: b.meta.Topics.Provisional, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit,
 	})
 	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
-		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed, WhyFull: b.catchUp.WhyKept,
+		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed,
+		WhyFull: func() string { return b.retention.WhyFull() + b.catchUp.WhyHeld() },
 		KeepFrom: func(wanted store.Deletion) int64 {
 			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {
 				return 0

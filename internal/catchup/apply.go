@@ -75,21 +75,12 @@ func (s *Service) announceRestore(ctx context.Context) error {
 	return err
 }
 
-// lacksTables returns a wire error while Broker.AwaitsTables.
-func (s *Service) lacksTables() error {
-	if !s.broker.AwaitsTables() {
-		return nil
-	}
-	return protocol.Errorf(protocol.ServiceNotAvailable,
-		"%s has lost metadata, which another replica must supply: start one, with an empty directory if its own is lost", s.env.Node())
-}
-
 // applyAll applies the changes of an entry in order. It saves the ID of each before requests can follow it.
 func (s *Service) applyAll(ctx context.Context, key string) error {
 	if len(s.List()[key].Changes) == 0 {
 		return nil
 	}
-	if err := s.lacksTables(); err != nil && brokerlist.IsGroup(key) { // an update would miss its topic
+	if err := s.broker.AwaitsTables(node.NeedsSettings); err != nil && brokerlist.IsGroup(key) { // an update would miss its topic
 		return err
 	}
 	file, applied := s.loadApplied(key)

@@ -3,6 +3,9 @@ package catchup
 import (
 	"slices"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // reportPatience is how long a broker without KeepUnconsumed waits for the subscriptions of the
@@ -28,22 +31,21 @@ func (s *Service) HoldsRetention(forAge bool) bool {
 
 // operatorWait describes a hold on retention that may need an operator, or returns "".
 func (s *Service) operatorWait() string {
-	switch {
-	case s.broker.AwaitsTables():
-		return "no messages are deleted until another replica has supplied the metadata that this broker has lost: " +
-			"start one, with an empty directory if its own is lost"
-	case s.broker.KeepUnconsumed && s.Unheard():
+	if err := s.broker.AwaitsTables(node.NeedsSettings | node.NeedsOffsets); err != nil {
+		return "no messages are deleted while " + protocol.AsError(err).Remark
+	}
+	if s.broker.KeepUnconsumed && s.Unheard() {
 		return "no messages are deleted until every broker group has responded with its subscriptions: start the stopped ones, or remove them"
 	}
 	return ""
 }
 
-// WhyKept returns what keeps retention from freeing the disk, each reason after "; ".
-func (s *Service) WhyKept() string {
+// WhyHeld returns "; " and the hold that keeps retention from freeing the disk, or "".
+func (s *Service) WhyHeld() string {
 	if wait := s.operatorWait(); wait != "" {
-		return s.broker.WhyKept() + "; " + wait
+		return "; " + wait
 	}
-	return s.broker.WhyKept()
+	return ""
 }
 
 // Unheard reports whether another broker group of PocketMQ may have subscriptions that the broker has never read.

@@ -43,12 +43,11 @@ type Broker struct {
 	Register    func(context.Context, time.Time) // sends all topics to them
 	// Role reports whether the broker is the master, and whether it belongs in the routes.
 	Role           func() (master, routable bool)
-	AwaitsLog      func() error             // not nil while a master lacks the tables that it is about to restore
-	AwaitsTables   func() bool              // it has lost some, which a slave may have
-	Pauses         func() []protocol.Period // from each restored backup to its restore
-	Heard          func(group string) bool  // it has read the subscriptions of that broker group
+	AwaitsLog      func() error                  // not nil while a master lacks the tables that it is about to restore
+	AwaitsTables   func(needs node.Traits) error // likewise while a broker has lost tables that another replica may have
+	Pauses         func() []protocol.Period      // from each restored backup to its restore
+	Heard          func(group string) bool       // it has read the subscriptions of that broker group
 	KeepUnconsumed bool
-	WhyKept        func() string                 // see Service.WhyKept
 	Provisional    func() []protocol.TopicConfig // returns the topics that have yet to copy their attributes
 	// Reconfigure applies the config to a topic again, or to a consumer group's subscription of it; "" = all of those.
 	Reconfigure func(topic, group string) error

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -54,7 +55,7 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 	origins := make(map[string]brokerlist.Origin)
 	for _, topic := range topics {
 		attributes, read := attributesOf(topic, sources)
-		origin := brokerlist.Origin{Attributes: attributes, Refusal: s.lacksTables()} // its slave may have it as a compacted topic
+		origin := brokerlist.Origin{Attributes: attributes, Refusal: s.broker.AwaitsTables(node.NeedsSettings)} // its slave may have it as a compacted topic
 		var unread []string
 		origin.Found = slices.ContainsFunc(sources, func(src Source) bool { _, has := src.Attributes[topic]; return has })
 		for _, key := range s.others(list) {

@@ -11,7 +11,7 @@ import (
 
 // Traits tell a broker's dispatcher when a command may be served. Without any, a
 // slave serves it from its own copy, and a master with failover needs its lease.
-type Traits uint8
+type Traits uint16
 
 const (
 	// MasterOnly marks a write to the log or to state that only the master holds.
@@ -31,6 +31,10 @@ const (
 	GivesUp
 	// WholeLog marks a query that a master refuses while it waits for records of its slaves.
 	WholeLog
+	// NeedsSettings and NeedsOffsets mark a request that would take a lost entry of those tables for one that never
+	// existed. A master refuses it until a slave has restored them.
+	NeedsSettings
+	NeedsOffsets
 )
 
 // Route is the handler of one command.

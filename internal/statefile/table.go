@@ -90,6 +90,9 @@ func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) 
 	return t, nil
 }
 
+// Damaged returns the reason why OpenTable used the backup, or nil if it did not. It needs TableConfig.File.
+func (t *Table[V]) Damaged() error { return t.file.Damaged() }
+
 // Get returns the value with a name. It takes no lock and does not allocate.
 func (t *Table[V]) Get(name string) (value V, ok bool) {
 	if e, ok := t.byName.Load(name); ok {

@@ -18,8 +18,8 @@ import (
 )
 
 func (h *Handlers) handleGroups(mux node.Mux) {
-	node.Handle(mux, h.updateGroup, access.Admin, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.updateGroupList, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.updateGroup, access.Admin, node.MasterOnly, node.Replicated, node.NeedsSettings)
+	node.Handle(mux, h.updateGroupList, access.Admin, node.MasterOnly, node.Replicated, node.NeedsSettings)
 	node.Handle(mux, h.deleteGroup, access.Admin, node.MasterOnly, node.Replicated, node.GivesUp)
 	node.Handle(mux, h.getGroupConfig, access.DescribeGroup)
 	node.Handle(mux, h.getAllGroupConfig, access.Admin, node.ExportsTables)

@@ -16,7 +16,7 @@ import (
 
 func (h *Handlers) handleOffsets(mux node.Mux) {
 	node.Handle(mux, h.resetOffset, access.Admin, node.MasterOnly, node.Replicated, node.GivesUp)
-	node.Handle(mux, h.cloneGroupOffset, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.cloneGroupOffset, access.Admin, node.MasterOnly, node.Replicated, node.NeedsSettings, node.NeedsOffsets)
 }
 
 // resetOffset moves a consumer group within a topic. Java: resetOffset with

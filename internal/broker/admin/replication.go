@@ -11,7 +11,7 @@ import (
 )
 
 func (h *Handlers) handleReplication(mux node.Mux) {
-	node.Handle(mux, h.readSnapshot, access.Admin, node.ExportsTables)
+	node.Handle(mux, h.readSnapshot, access.Admin, node.ExportsTables, node.NeedsSettings, node.NeedsOffsets)
 	node.Handle(mux, h.getAllConsumerOffset, access.Admin, node.ExportsTables)
 	node.Handle(mux, h.getAllDelayOffset, access.Admin)
 	node.Handle(mux, h.notifyMinBrokerID, access.Admin, node.NoLease)

@@ -14,7 +14,7 @@ import (
 )
 
 func (h *Handlers) handleSubscriptions(mux node.Mux) {
-	node.Handle(mux, h.updateSubscription, access.Typed(access.UpdateSubscription), node.MasterOnly, node.Replicated, node.GivesUp)
+	node.Handle(mux, h.updateSubscription, access.Typed(access.UpdateSubscription), node.MasterOnly, node.Replicated, node.GivesUp, node.NeedsSettings)
 	node.Handle(mux, h.listSubscriptions, access.Typed(access.ListSubscriptions), node.WholeLog)
 }
 

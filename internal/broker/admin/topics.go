@@ -19,8 +19,8 @@ import (
 )
 
 func (h *Handlers) handleTopics(mux node.Mux) {
-	node.Handle(mux, h.createTopic, access.Admin, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.createTopicList, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.createTopic, access.Admin, node.MasterOnly, node.Replicated, node.NeedsSettings)
+	node.Handle(mux, h.createTopicList, access.Admin, node.MasterOnly, node.Replicated, node.NeedsSettings)
 	node.Handle(mux, h.deleteTopic, access.Admin, node.MasterOnly, node.Replicated, node.GivesUp)
 	node.Handle(mux, h.getTopicConfig, access.DescribeTopic)
 	node.Handle(mux, h.getAllTopicConfig, access.Admin, node.ExportsTables, node.WholeLog)

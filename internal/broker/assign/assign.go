@@ -28,7 +28,7 @@ type Handlers struct {
 // Register registers the handlers with mux.
 func Register(mux node.Mux, h Handlers) {
 	node.Handle(mux, h.queryAssignment, access.Consume)
-	node.Handle(mux, h.setRequestMode, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.setRequestMode, access.Admin, node.MasterOnly, node.Replicated, node.NeedsSettings)
 	node.Handle(mux, h.getAllRequestModes, access.Admin)
 }
 

@@ -72,7 +72,7 @@ func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 		return records[len(records)-1]
 	}
 	topics, settings, moves := m.Topics.Unlogged(), m.Groups.Unlogged(), m.Offsets.Unlogged()
-	guessed := m.hooks.AwaitsTables() // whole entries would replace the slaves' intact ones, which take a snapshot afterwards
+	guessed := m.hooks.AwaitsTables(SettingTables) != nil // whole entries would replace the slaves' intact ones, which take a snapshot afterwards
 	for _, t := range topics {
 		c := withRoom(1)
 		if c.TopicRevision = t.Revision; t.Deleted {

@@ -56,7 +56,8 @@ func (m *Metadata) PersistLostTail() error {
 		return nil
 	}
 	var saved savedLostTail
-	expired := t.expired(m.storage.Store().Positions().Min) && !m.hasCompactedTopic() && !m.Carries()
+	expired := t.expired(m.storage.Store().Positions().Min) && !m.Carries() && // compacted records outlive their part of the log too
+		!slices.ContainsFunc(m.Topics.All(), func(c protocol.TopicConfig) bool { return topics.IsCompacted(c.Attributes) })
 	if !expired {
 		if !t.setUnsaved(false) {
 			return nil
@@ -99,9 +100,4 @@ func (t *lostTail) snapshot() savedLostTail {
 		saved.Served = append(saved.Served, savedReader{at, next})
 	}
 	return saved
-}
-
-// hasCompactedTopic reports whether records may outlive their part of the log.
-func (m *Metadata) hasCompactedTopic() bool {
-	return slices.ContainsFunc(m.Topics.All(), func(c protocol.TopicConfig) bool { return topics.IsCompacted(c.Attributes) })
 }

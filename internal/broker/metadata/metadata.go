@@ -86,7 +86,7 @@ func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
 // Hooks notify the features of changes. They run synchronously. Only Append may block.
 type Hooks struct {
 	Append       func(body []byte) error       // writes a metadata record to the log
-	AwaitsTables func() bool                   // a replica may still have tables that this broker has lost
+	AwaitsTables func(TableSet) error          // not nil while a replica may have one that this broker has lost
 	QueueChanged func(topic string, queue int) // its topic changed, or a group was reset in it
 	GroupChanged func(group string)            // its settings changed
 	TopicChanged func(topic string)            // or created, or deleted

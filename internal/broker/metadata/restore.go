@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/snapshot"
-	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -25,37 +25,37 @@ const (
 	GroupTable
 	OffsetTable
 
-	AllTables = TopicTable | GroupTable | OffsetTable
+	SettingTables = TopicTable | GroupTable
+	AllTables     = SettingTables | OffsetTable
 )
+
+// NeededBy returns the tables without which a command is refused.
+func NeededBy(traits node.Traits) (needed TableSet) {
+	if traits&node.NeedsSettings != 0 {
+		needed = SettingTables
+	}
+	if traits&node.NeedsOffsets != 0 {
+		needed |= OffsetTable
+	}
+	return needed
+}
 
 func (cfg *Config) file(t TableSet) string {
 	name := map[TableSet]string{TopicTable: "topics.json", GroupTable: "subscriptionGroup.json", OffsetTable: "consumerOffset.json"}[t]
 	return filepath.Join(cfg.Dir, name)
 }
 
-// Inspect returns the tables whose files are intact, and those that come from a backup.
-// Call it before OpenTables, which reports any other problem.
-func (cfg *Config) Inspect() (intact, damaged TableSet) {
-	for t := TopicTable; t <= OffsetTable; t <<= 1 {
-		f := statefile.NewJournaled(cfg.file(t), cfg.NoSync, nil)
-		switch _, _, found, _ := f.Load(); {
-		case f.Damaged() != nil:
-			damaged |= t
-		case found:
-			intact |= t
-		}
-	}
-	return intact, damaged
-}
-
-// Saved returns the tables that have a file.
-func (m *Metadata) Saved() (saved TableSet) {
-	for t := TopicTable; t <= OffsetTable; t <<= 1 {
+// Files returns the tables that have a file, and those that were loaded from its backup.
+func (m *Metadata) Files() (saved, damaged TableSet) {
+	for t, damage := range map[TableSet]error{TopicTable: m.Topics.Damaged(), GroupTable: m.Groups.Damaged(), OffsetTable: m.Offsets.Damaged()} {
 		if _, err := os.Stat(m.cfg.file(t)); err == nil {
 			saved |= t
 		}
+		if damage != nil {
+			damaged |= t
+		}
 	}
-	return saved
+	return saved, damaged
 }
 
 // Restore merges a slave's copies of tables that this master has lost. Entries that only

@@ -20,19 +20,12 @@ const restart = -1
 
 // Reset sets a group's offset immediately and ignores commits until TakeReset. A negative
 // queue or offset is ignored.
-func (t *Table) Reset(group, topic string, queue int, offset int64) {
-	if queue < 0 || offset < 0 {
-		return
-	}
-	at := groupQueue{group, topic, queue}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.cellLocked(at).Store(offset)
-	t.resetLocked(at, offset)
-}
+func (t *Table) Reset(group, topic string, queue int, to int64) { t.set(group, topic, queue, to, true) }
 
 // Set is Reset for a group without consumers. Commits are accepted immediately.
-func (t *Table) Set(group, topic string, queue int, offset int64) {
+func (t *Table) Set(group, topic string, queue int, to int64) { t.set(group, topic, queue, to, false) }
+
+func (t *Table) set(group, topic string, queue int, offset int64, waits bool) {
 	if queue < 0 || offset < 0 {
 		return
 	}
@@ -40,7 +33,9 @@ func (t *Table) Set(group, topic string, queue int, offset int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.cellLocked(at).Store(offset)
-	delete(t.resets, at)
+	if delete(t.resets, at); waits {
+		t.resets[at] = offset
+	}
 	t.movedLocked(at)
 }
 
@@ -51,7 +46,8 @@ func (t *Table) Restart(group, topic string, queue int) {
 	defer t.mu.Unlock()
 	delete(t.cells, at)
 	delete(t.own, at)
-	t.resetLocked(at, restart)
+	t.resets[at] = restart
+	t.movedLocked(at)
 }
 
 // Advanced calls f for each queue in which a group's consumers may hold an offset above 0. f must
@@ -67,11 +63,6 @@ func (t *Table) Advanced(f func(group, topic string, queue int)) {
 	for at := range t.resets {
 		f(at.group, at.topic, at.queue)
 	}
-}
-
-func (t *Table) resetLocked(at groupQueue, offset int64) {
-	t.resets[at] = offset
-	t.movedLocked(at)
 }
 
 // lowerReset is a compare-and-swap of a pending reset's offset.

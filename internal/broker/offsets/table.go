@@ -107,6 +107,9 @@ func Open(o Options) (*Table, error) {
 	return t, nil
 }
 
+// Damaged returns the reason why Open used the backup, or nil if it did not.
+func (t *Table) Damaged() error { return t.file.Damaged() }
+
 func (t *Table) decode(data []byte, changes ...[]byte) error {
 	var c contents
 	if err := json.Unmarshal(data, &c); err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 )
 
@@ -14,7 +15,7 @@ func (r *Replica) PrepareBackup(ctx context.Context, slaves []*Replica) error {
 	if err := r.LacksRecords(); err != nil {
 		return err
 	}
-	errs := []error{r.RestoreTables(ctx, true)}
+	errs := []error{r.RestoreTables(ctx, metadata.AllTables)}
 	for _, s := range slaves {
 		epoch := s.lastEpoch() // read first: offsets are clamped before the epoch grows
 		errs = append(errs, r.meta.MergeOffsets(s.meta.Offsets.Own(), epoch))

@@ -3,11 +3,9 @@ package replication
 import (
 	"cmp"
 	"crypto/rand"
+	"sync"
 )
 
-// processID stands in for a boot ID where the system has none. A process outlives no reboot.
-var processID = rand.Text()
-
-// bootID is equal in two runs of a broker only if there was no reboot between them. Unsynced
-// writes of the first run are then intact.
-func bootID() string { return cmp.Or(machineBootID(), processID) }
+// bootID is equal in two runs of a broker only if there was no reboot between them. Unsynced writes of the
+// first run are then intact. A process outlives no reboot, so a random ID serves where the system has none.
+var bootID = sync.OnceValue(func() string { return cmp.Or(machineBootID(), rand.Text()) })

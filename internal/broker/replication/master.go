@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
@@ -83,16 +84,13 @@ var (
 )
 
 // AwaitsLog returns a wire error while the master waits for the log of a slave, whose tables it lacks until then.
-func (r *Replica) AwaitsLog() error {
-	if cause := r.noEpoch.Load(); cause != nil && errors.Is(*cause, errAwaitsLog) {
-		return protocol.Errorf(protocol.ServiceNotAvailable, "%s lacks its topics and groups: %v", r.env.Node(), *cause)
-	}
-	return nil
-}
+func (r *Replica) AwaitsLog() error { return r.waitsFor(errAwaitsLog) }
 
 // LacksRecords returns a wire error while the master waits for records that only its slaves may have.
-func (r *Replica) LacksRecords() error {
-	if cause := r.noEpoch.Load(); cause != nil && (errors.Is(*cause, errAwaitsSlave) || errors.Is(*cause, errAwaitsLog)) {
+func (r *Replica) LacksRecords() error { return r.waitsFor(errAwaitsLog, errAwaitsSlave) }
+
+func (r *Replica) waitsFor(causes ...error) error {
+	if cause := r.noEpoch.Load(); cause != nil && slices.ContainsFunc(causes, func(err error) bool { return errors.Is(*cause, err) }) {
 		return protocol.Errorf(protocol.ServiceNotAvailable, "%s: %v", r.env.Node(), *cause)
 	}
 	return nil

@@ -191,7 +191,8 @@ func (r *Replica) Stop() {
 
 // Persist saves the confirmed position and what else changes while the broker runs.
 func (r *Replica) Persist() error {
-	return errors.Join(r.saveStaticRun(), r.state.persist(r.dispatchedSinceElection, r.meta.Saved()))
+	saved, _ := r.meta.Files()
+	return errors.Join(r.saveStaticRun(), r.state.persist(r.dispatchedSinceElection, saved))
 }
 
 // Standalone reports whether the group is known to have no other member.

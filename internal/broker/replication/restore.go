@@ -2,7 +2,6 @@ package replication
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -208,14 +207,18 @@ func (r *Replica) copyLog(ctx context.Context, p peer, end int64) (bool, error) 
 	return true, nil
 }
 
-// AwaitsTables reports whether the broker has lost tables that another replica may still have.
-func (r *Replica) AwaitsTables() bool {
-	return r.state.saved.Load().LostTables != 0 && !r.Standalone() && !r.noTableSource.Load()
+// AwaitsTables returns a wire error while the broker has lost one of the tables, and another replica may have it.
+func (r *Replica) AwaitsTables(tables metadata.TableSet) error {
+	if r.state.saved.Load().LostTables&tables == 0 || r.Standalone() || r.noTableSource.Load() {
+		return nil
+	}
+	return protocol.Errorf(protocol.ServiceNotAvailable,
+		"%s has lost metadata, which another replica must supply: start one, with an empty directory if its own is lost", r.env.Node())
 }
 
-// RestoreTables fetches the tables that a master has lost. It precedes each export of a
-// table, with which a slave would replace its intact copy. With required, it fails even if the slaves are stopped.
-func (r *Replica) RestoreTables(ctx context.Context, required bool) error {
+// RestoreTables fetches the tables that a master has lost. It precedes each export of a table, with which a
+// slave would replace its intact copy. If the slaves are stopped, it fails only for the needed ones.
+func (r *Replica) RestoreTables(ctx context.Context, needed metadata.TableSet) error {
 	if r.state.saved.Load().LostTables == 0 || !r.Role().Master || r.Standalone() {
 		return nil
 	}
@@ -230,18 +233,17 @@ func (r *Replica) RestoreTables(ctx context.Context, required bool) error {
 		return r.restoreTables(ctx, peers[0], lost, false)
 	case errors.Is(absent, protocol.ErrNotSupported):
 		r.noTableSource.Store(true)
-	case lost != 0 && (absent != nil || required && r.AwaitsTables()):
-		return protocol.Errorf(protocol.ServiceNotAvailable, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(),
-			cmp.Or(absent, errors.New("start one, with an empty directory if its own is lost")))
+	case lost != 0 && absent != nil:
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(), absent)
 	}
-	return nil
+	return r.AwaitsTables(needed)
 }
 
 // awaitTables gives the slaves of a newly elected master LeaseRenew to register, so that
 // clients do not see the master without the tables that it has lost.
 func (r *Replica) awaitTables(ctx context.Context) {
 	for end := time.Now().Add(r.cfg.LeaseRenew); r.Role().Master; {
-		_ = r.RestoreTables(ctx, false) // a slave's sync repeats it and reports the error
+		_ = r.RestoreTables(ctx, 0) // a slave's sync repeats it and reports the error
 		if r.state.saved.Load().LostTables == 0 || !time.Now().Before(end) || node.Sleep(ctx, firstRetry) != nil {
 			return
 		}

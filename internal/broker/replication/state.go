@@ -148,8 +148,8 @@ func (s *State) MarkPowerLost() error {
 
 // NoteTables compares the files of the tables with those that there were. The next save
 // records the result.
-func (s *State) NoteTables(intact, damaged metadata.TableSet) {
-	next := *s.saved.Load()
+func (s *State) NoteTables(saved, damaged metadata.TableSet) {
+	next, intact := *s.saved.Load(), saved&^damaged
 	missing := next.Tables &^ intact &^ damaged
 	if next == (savedState{}) && intact|damaged == 0 && !s.newLog { // this state was lost with them
 		missing = metadata.AllTables

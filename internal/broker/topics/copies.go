@@ -1,7 +1,6 @@
 package topics
 
 import (
-	"fmt"
 	"iter"
 	"slices"
 	"time"
@@ -45,10 +44,7 @@ func (t *Table) EnsureQueues(now time.Time, queues iter.Seq2[string, int], shape
 				c.ReadQueues = n
 				tx.Put(c)
 			case !ok && !message.IsLightQueue(name):
-				if c = shape(name, n); c.Name != name {
-					panic(fmt.Sprintf("topics: shape returned topic %q for %q", c.Name, name))
-				}
-				tx.Put(c)
+				tx.Put(shape(name, n))
 			}
 		}
 		return nil
