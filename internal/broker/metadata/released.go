@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/lite"
@@ -74,5 +75,7 @@ func (m *Metadata) releasedDeletions() (begun []Deletion) {
 
 func (m *Metadata) forgetReleasedDeletions() {
 	path := filepath.Join(m.cfg.Dir, releasedDeletionsName)
-	_, _ = m.cfg.FS.Unlink(path+".bak"), m.cfg.FS.Unlink(path) // a second attempt spares what has a config
+	if _, err := os.Stat(path); err == nil {
+		_, _ = m.cfg.FS.Unlink(path+".bak"), m.cfg.FS.Unlink(path) // a second attempt spares what has a config
+	}
 }

@@ -370,14 +370,15 @@ func encode(t protocol.OffsetTable, own []protocol.GroupOffset) []byte {
 // encodeTable appends the lines of one sorted table and its closing brace.
 func encodeTable(out []byte, lines []protocol.GroupOffset) []byte {
 	for i, l := range lines {
+		if cap(out)-len(out) < 1<<10 { // append grows a large slice by only a quarter
+			out = slices.Grow(out, len(out))
+		}
 		if i == 0 || lines[i-1].Topic != l.Topic || lines[i-1].Group != l.Group {
 			if i > 0 {
 				out = append(out, "},"...)
 			}
-			out = append(out, '\n')
 			name, _ := json.Marshal(l.Topic + separator + l.Group) // a string always encodes
-			out = append(out, name...)
-			out = append(out, ":{"...)
+			out = append(append(append(out, '\n'), name...), ":{"...)
 		} else {
 			out = append(out, ',')
 		}
