@@ -581,7 +581,6 @@ var goroutineOwners = map[string]string{
 	"internal/namesrv/dispatch.go":               "sessions closed during a pause: joined by Close",
 	"internal/namesrv/minid.go":                  "notices to brokers: joined by Close",
 	"internal/namesrv/server.go":                 "the expiry scan: joined by Close",
-	"internal/admin/election.go":                 "watches for a new master during a call: joined before it returns",
 	"internal/admin/fanout.go":                   "one call per master: joined before the function returns",
 	"internal/admin/topics.go":                   "keeps a connection alive during Compact: joined before it returns",
 	"cluster_members.go":                         "members start, and a broker registers everywhere, at the same time: joined before the function returns",
@@ -700,7 +699,7 @@ var purePackages = []string{"internal/metrics", "message", "protocol", "rebalanc
 // nor interface checks, with why each is not state: file -> name -> why.
 var allowedVars = map[string]map[string]string{
 	"internal/metrics/histogram.go":       {"bounds": "bucket bounds, never written"},
-	"internal/broker/replication/boot.go": {"processID": "identifies the process, never written"},
+	"internal/broker/replication/boot.go": {"bootID": "identifies the machine's boot, never written"},
 	"types.go": {
 		"FromLastOffset":  "a value of an opaque type, part of the API",
 		"FromEnd":         "a value of an opaque type, part of the API",

@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -301,6 +302,24 @@ func TestAGroupThatMissedTheRemovalOfAnOrderDoesNotBringItBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestANewOrderHasTheStoppedGroupsOfItsTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c")})
+		ctx, admin := t.Context(), c.Admin()
+		require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Brokers: []string{"a", "b"}}))
+		require.NoError(t, errors.Join(c.Kill("b", 0), c.Kill("c", 0)))
+		require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Order: true}))
+		require.NoError(t, errors.Join(c.Restart(ctx, "b", 0), c.Restart(ctx, "c", 0)))
+		time.Sleep(time.Minute)
+		route, err := admin.Route(ctx, "T")
+		require.NoError(t, err)
+		assert.Equal(t, "a:2;b:2", route.OrderConf)
+		stats, err := admin.TopicStats(ctx, "T")
+		require.NoError(t, err)
+		assert.Len(t, stats, 4)
+	})
 }
 
 func TestAnUpdateOfOtherSettingsMovesNoKey(t *testing.T) {

@@ -62,7 +62,7 @@ func (c orderConf) String() string {
 	return strings.Join(sorted, ";")
 }
 
-// addOrder replaces the entries in scope by those of brokers, at every name server. Stopped groups that have an entry keep one.
+// addOrder replaces the entries in scope by those of brokers, at every name server. Stopped groups get one if they had one, or have the topic.
 // Java: DefaultMQAdminExt.createOrUpdateOrderConf.
 func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers []master, stopped []protocol.BrokerData, scope orderScope) error {
 	var c orderConf
@@ -72,8 +72,9 @@ func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers 
 			return err
 		}
 		c = parseOrderConf(old).without(scope)
+		absent, _ := a.client.AbsentBrokers(ctx, topic) // RocketMQ's name servers cannot tell
 		for _, name := range namesOf(stopped, among(brokers)) {
-			if parseOrderConf(old).queues(name) > 0 {
+			if parseOrderConf(old).queues(name) > 0 || slices.Contains(absent, name) {
 				c = append(c, fmt.Sprintf("%s:%d", name, queues))
 			}
 		}

@@ -147,6 +147,16 @@ func (j *Journaled) rewriteLocked(data []byte) error {
 	return nil
 }
 
+// BackUp makes the backup as new as the file, which must exist.
+func (j *Journaled) BackUp() error {
+	j.file.turn.Lock()
+	defer j.file.turn.Unlock()
+	if j.backedUp {
+		return nil
+	}
+	return j.backUpLocked()
+}
+
 // backUpLocked makes the backup a separate copy of the file.
 func (j *Journaled) backUpLocked() error {
 	f := j.file

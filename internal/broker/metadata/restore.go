@@ -60,8 +60,16 @@ func (m *Metadata) Files() (saved, damaged TableSet) {
 
 // Restore merges a slave's copies of tables that this master has lost. Entries that only
 // the master has stay, and so do the changes in its log that the slave lacks. epoch is that of the slave's log before the copy was taken.
-func (m *Metadata) Restore(lost TableSet, s snapshot.Snapshot, epoch int64) error {
+// fromBackup are the tables that lack only their last change.
+func (m *Metadata) Restore(lost, fromBackup TableSet, s snapshot.Snapshot, epoch int64) error {
 	var errs [3]error
+	st := m.storage.Store()
+	stale := s.Position < st.Positions().Min-1
+	if stale {
+		lost &^= fromBackup & SettingTables
+		m.env.Log.Warn("the slave's copy is older than the log, so later changes may be lost: " +
+			"check the retention of topics, the consumer groups, their subscriptions and offsets")
+	}
 	newerTopics, newerGroups := m.changedSince(s)
 	if lost&TopicTable != 0 {
 		configs := slices.DeleteFunc(s.Topics.Values, func(c protocol.TopicConfig) bool { return slices.Contains(newerTopics, c.Name) })
@@ -91,6 +99,10 @@ func (m *Metadata) Restore(lost TableSet, s snapshot.Snapshot, epoch int64) erro
 		}
 		var own []protocol.OwnOffset
 		for _, o := range s.Offsets.Offsets {
+			if stale { // the queue may be a new one
+				end, _ := st.OffsetAt(o.Topic, o.QueueID, s.Position+1) // 0 after an error
+				o.Offset = min(o.Offset, end)
+			}
 			if !waits[protocol.GroupOffset{Group: o.Group, Topic: o.Topic, QueueID: o.QueueID}] || !m.Offsets.ResetWaits(o.Group, o.Topic, o.QueueID) {
 				own = append(own, protocol.OwnOffset{GroupOffset: o, Moved: s.Offsets.Moved})
 			}

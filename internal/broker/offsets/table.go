@@ -48,11 +48,12 @@ type Table struct {
 	following bool                                   // slave role
 	state     int64                                  // the master's epoch
 
-	unsaved unsaved
-	waiting atomic.Int64   // len(resets)
-	dirty   atomic.Bool    // changed since the last Persist began
-	saving  slowlock.Mutex // serializes Persist; held during file I/O, taken before mu
-	written written        // guarded by saving
+	unsaved  unsaved
+	waiting  atomic.Int64   // len(resets)
+	dirty    atomic.Bool    // changed since the last Persist began
+	saving   slowlock.Mutex // serializes Persist; held during file I/O, taken before mu
+	written  written        // guarded by saving
+	backedUp int64          // likewise; the moves that the backup file has
 }
 
 // groupQueue is the key of an offset. The map is flat because every pull and commit looks
@@ -331,9 +332,13 @@ func (t *Table) Persist() error {
 	if !t.dirty.Swap(false) {
 		return nil
 	}
+	moves := t.Moves()
 	if err := t.file.Commit(t.encodeChange, t.encodeWhole); err != nil {
 		t.dirty.Store(true)
 		return fmt.Errorf("consumer offsets: %w", err)
+	}
+	if moves != t.backedUp && t.file.BackUp() == nil { // offsets from before a move could skip messages
+		t.backedUp = moves
 	}
 	return nil
 }

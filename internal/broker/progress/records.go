@@ -121,18 +121,18 @@ func (t *Tracker) Backlog(group, topic string) (queues []protocol.ConsumeStats) 
 // ChoosesStart reports whether the broker, rather than the client, chooses where a group without
 // an offset starts. A strict broker does so only where its settings promise the backlog.
 func (t *Tracker) ChoosesStart(group, topic string) bool {
-	return !t.Env.Policy.ClientChoosesStart || t.Meta.KeepsUnconsumed() || t.awaitsProgress() ||
+	return !t.Env.Policy.ClientChoosesStart || t.Meta.KeepsUnconsumed() || t.AwaitsProgress() ||
 		t.Meta.Records(group).Of(topic).State == protocol.SubscriptionDeclared
 }
 
-// awaitsProgress reports whether a group that looks new may have an offset or a subscription at another replica.
-func (t *Tracker) awaitsProgress() bool {
+// AwaitsProgress reports whether a group that looks new may have an offset or a subscription at another replica.
+func (t *Tracker) AwaitsProgress() bool {
 	return t.Replica.AwaitsTables(metadata.GroupTable|metadata.OffsetTable) != nil
 }
 
 // FromStart reports whether a group without an offset starts at a queue's oldest message.
 func (t *Tracker) FromStart(group, topic string) bool {
-	return t.awaitsProgress() || t.ChoosesStart(group, topic) && t.recorded(group, topic, t.Sources()).Of(topic).FromStart
+	return t.AwaitsProgress() || t.ChoosesStart(group, topic) && t.recorded(group, topic, t.Sources()).Of(topic).FromStart
 }
 
 // StartOffset returns where a group without an offset must start in a queue, so that it skips no
@@ -144,7 +144,7 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 	}
 	r, st := t.recorded(group, topic, t.Sources()).Of(topic), t.Storage.Store()
 	first, end := st.MinOffset(topic, id), st.MaxOffset(topic, id)
-	if fromStart := r.FromStart || t.Meta.Durable() || t.awaitsProgress(); fromStart || r.Since == 0 {
+	if fromStart := r.FromStart || t.Meta.Durable() || t.AwaitsProgress(); fromStart || r.Since == 0 {
 		return first, fromStart
 	}
 	since := r.Since // a message of that millisecond may be the subscription's, unless it begins just now

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/store"
@@ -66,7 +67,8 @@ func (l replicaLog) Beginning(lastFile bool) (position int64, state []byte, err 
 		return b.Position, nil, err
 	}
 	state, err = json.Marshal(b)
-	return b.Position, state, err
+	// Once a slave has restarted its log, its position no longer shows the age of its tables.
+	return b.Position, state, errors.Join(err, l.RestoreTables(l.env.Tasks.Context(), metadata.AllTables))
 }
 
 func (l replicaLog) Confirmed() int64 {

@@ -56,9 +56,10 @@ type savedState struct {
 	DropsApplied int64 `json:"dropsApplied,omitempty"`
 
 	// Tables have had a file. LostTables have lost it, or their latest version, and have
-	// not been restored from a replica.
-	Tables     metadata.TableSet `json:"tables,omitempty"`
-	LostTables metadata.TableSet `json:"lostTables,omitempty"`
+	// not been restored from a replica. BackupTables are the lost ones that were loaded from their backup.
+	Tables       metadata.TableSet `json:"tables,omitempty"`
+	LostTables   metadata.TableSet `json:"lostTables,omitempty"`
+	BackupTables metadata.TableSet `json:"backupTables,omitempty"`
 
 	Failover *ha.ReplicaState `json:"failover,omitempty"` // nil without failover
 	// Boot is the machine's boot ID. After a reboot, unsynced writes may be lost.
@@ -70,7 +71,7 @@ type savedState struct {
 }
 
 // logIntact reports whether the last run's log still has all that it acknowledged.
-func (s *savedState) logIntact() bool { return s.Closed || s.Synced || s.Boot == bootID() }
+func (s *savedState) logIntact() bool { return s.Closed || s.Synced || s.Boot == bootID }
 
 // tracksRuns reports whether the state records how each run ends.
 func (s *savedState) tracksRuns() bool { return s.Failover != nil || s.Static }
@@ -157,6 +158,7 @@ func (s *State) NoteTables(saved, damaged metadata.TableSet) {
 	if missing != 0 {
 		s.log.Warn("metadata files are missing: unless a slave has them, check the retention of topics, the consumer groups and their subscriptions")
 	}
+	next.BackupTables = (next.BackupTables&next.LostTables | damaged&^next.LostTables) &^ missing
 	next.LostTables |= missing | damaged
 	s.topicsLost = intact&metadata.TopicTable == 0
 	s.saved.Store(&next)
@@ -165,7 +167,7 @@ func (s *State) NoteTables(saved, damaged metadata.TableSet) {
 func (s *State) tablesRestored() error {
 	return s.update(func(next *savedState) bool {
 		lost := next.LostTables
-		next.LostTables = 0
+		next.LostTables, next.BackupTables = 0, 0
 		return lost != 0
 	})
 }
@@ -184,7 +186,7 @@ func (s *State) loseTail() error {
 func (s *State) beginStaticRun(syncs bool) error {
 	return s.update(func(next *savedState) bool {
 		s.unrestored = false
-		next.Static, next.Boot, next.Closed, next.Synced = true, bootID(), false, syncs
+		next.Static, next.Boot, next.Closed, next.Synced = true, bootID, false, syncs
 		return true
 	})
 }
@@ -201,7 +203,7 @@ func (s *State) nextIncarnation(syncs bool, end int64) (_ ha.ReplicaState, store
 	if next.Failover == nil || next.Failover.Seen == 0 {
 		next.PreElection, next.DropsApplied = end, end
 	}
-	next.Failover, next.Boot, next.Closed, next.Synced = &election, bootID(), false, syncs
+	next.Failover, next.Boot, next.Closed, next.Synced = &election, bootID, false, syncs
 	next.Confirmed, next.PreElection = min(next.Confirmed, end), min(next.PreElection, end)
 	next.DropsApplied = min(next.DropsApplied, end)
 	s.confirmed.Store(next.Confirmed)

@@ -1,0 +1,193 @@
+package pocketmq_test
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// restartWithout kills broker-a/0, and restarts it without the files in its config directory that match a pattern.
+func restartWithout(t *testing.T, c *pocketmq.Cluster, pattern string) {
+	require.NoError(t, c.Kill("broker-a", 0))
+	files, err := filepath.Glob(filepath.Join(c.Broker("broker-a", 0).Dir(), "config", pattern))
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, file := range files {
+		require.NoError(t, os.RemoveAll(file))
+	}
+	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+}
+
+// masterWithout returns a pair whose slave is stopped, and whose master has lost the files that match a pattern.
+// Retention has cut the queue of T. Group g has consumed all but its last message, which is "200".
+func masterWithout(t *testing.T, pattern string, strict bool) *pocketmq.Cluster {
+	broker := pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile}
+	c := run(t, pocketmq.ClusterConfig{Groups: pair(1, broker), Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Strict: strict})
+	fillT(t, c, 0, 1)
+	co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("g")})
+	time.Sleep(time.Minute)
+	fillT(t, c, 1, 199)
+	time.Sleep(time.Minute)
+	require.NoError(t, co.Close())
+	time.Sleep(time.Hour + pastRetention) // the log no longer has the group's records
+	fillT(t, c, 200, 1)
+	time.Sleep(time.Minute)
+	require.NoError(t, c.Kill("broker-a", 1))
+	restartWithout(t, c, pattern)
+	time.Sleep(time.Minute)
+	return c
+}
+
+func TestAMasterThatAwaitsItsOffsetsLetsNoConsumerSkipMessages(t *testing.T) {
+	t.Parallel()
+	push := func(cfg pocketmq.ConsumerConfig) func(*testing.T, *pocketmq.Cluster, *inbox) {
+		return func(t *testing.T, c *pocketmq.Cluster, in *inbox) {
+			cfg := cfg
+			cfg.Group, cfg.Subscriptions, cfg.Handler = "g", all("T"), in.handler("g")
+			consumer(t, c, cfg)
+		}
+	}
+	for reader, read := range map[string]func(*testing.T, *pocketmq.Cluster, *inbox){
+		"default": push(pocketmq.ConsumerConfig{}),
+		"end":     push(pocketmq.ConsumerConfig{From: pocketmq.FromEnd}),
+		"assigned": func(t *testing.T, c *pocketmq.Cluster, in *inbox) {
+			co := polling(t, c, in, pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromEnd})
+			require.NoError(t, co.Assign(t.Context(), queue("T", "broker-a", 0)))
+		},
+		"pop": func(t *testing.T, c *pocketmq.Cluster, in *inbox) {
+			co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T")})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			for ctx.Err() == nil {
+				msgs, _ := co.Receive(ctx, 32, time.Hour)
+				for _, m := range msgs {
+					in.put("g", []*pocketmq.MessageExt{m.MessageExt})
+				}
+			}
+		},
+	} {
+		for lost, pattern := range map[string]string{"offsets": "consumerOffset.json*", "all": "*"} {
+			for kind, strict := range map[string]bool{"ordinary": false, "strict": true} {
+				t.Run(reader+"/"+lost+"/"+kind, func(t *testing.T) {
+					bubble(t, func(t *testing.T) {
+						var in inbox
+						read(t, masterWithout(t, pattern, strict), &in)
+						time.Sleep(time.Minute)
+						assert.True(t, slices.Contains(in.bodies(), "200"), "received %v", in.bodies())
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestAMasterThatAwaitsOnlyItsOffsetsRefusesOnlyWhatReadsThem(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := masterWithout(t, "consumerOffset.json*", false)
+		ctx, admin := t.Context(), c.Admin()
+		assert.NoError(t, admin.UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: -1}))
+		assert.NoError(t, admin.CreateSubscription(ctx, "h", "T"))
+		assert.NoError(t, second(producer(t, c, pocketmq.ProducerConfig{}).Send(ctx, text("new", "creates its topic"))))
+		assert.ErrorContains(t, admin.CloneOffsets(ctx, "g", "h", ""), "has lost metadata")
+
+		require.NoError(t, c.Restart(ctx, "broker-a", 1))
+		time.Sleep(time.Minute)
+		assert.EqualValues(t, 200, committedOn(c, 0, "g"))
+		assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+		assert.Equal(t, tablesAt(t, c, 0), tablesAt(t, c, 1))
+	})
+}
+
+// afterForgottenChange returns a cluster whose master has made a change while its slaves were stopped. Retention has deleted
+// the change's records. Before it, group g had consumed 20 messages of T.
+func afterForgottenChange(t *testing.T, slaves int, failover bool, change func(*pocketmq.Admin)) (*pocketmq.Cluster, *lockedBuffer) {
+	log := new(lockedBuffer)
+	broker := pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile, Failover: failover}
+	c := run(t, pocketmq.ClusterConfig{
+		Groups: pair(slaves, broker), Topics: map[string]int{"filler": 1}, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil)),
+	})
+	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+	fillT(t, c, 0, 20)
+	require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
+	commitAtMember(t, c, 0, 20)
+	time.Sleep(time.Minute)
+	for id := range slaves {
+		require.NoError(t, c.Broker("broker-a", int64(1+id)).Close())
+	}
+	change(c.Admin())
+	fillLog(t, c)
+	time.Sleep(time.Hour + pastRetention)
+	return c, log
+}
+
+const staleSlave = "the slave's copy is older than the log"
+
+func TestAnOldOffsetSkipsNoMessageOfARecreatedTopic(t *testing.T) {
+	t.Parallel()
+	for source, test := range map[string]struct {
+		slaves   int
+		failover bool
+		lost     string
+	}{
+		"backup file":         {0, false, "consumerOffset.json"},
+		"slave":               {1, false, "consumerOffset.json*"},
+		"slave, all lost":     {1, false, "*"},
+		"slave with failover": {1, true, "consumerOffset.json*"},
+	} {
+		t.Run(source, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, log := afterForgottenChange(t, test.slaves, test.failover, func(admin *pocketmq.Admin) {
+					require.NoError(t, admin.DeleteTopic(t.Context(), "T"))
+					require.NoError(t, admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+				})
+				fillT(t, c, 0, 30)
+				time.Sleep(time.Minute)
+				restartWithout(t, c, test.lost)
+				time.Sleep(time.Minute)
+				if test.slaves > 0 {
+					require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+					time.Sleep(time.Minute)
+					assert.Contains(t, log.String(), staleSlave)
+					assert.Equal(t, tablesAt(t, c, 0), tablesAt(t, c, 1))
+				}
+				var in inbox
+				waysToRead["push"](t, c, &in)
+				time.Sleep(time.Minute)
+				assert.True(t, once(t, &in, 30), "received %v", in.bodies())
+			})
+		})
+	}
+}
+
+func TestAStaleSlaveDoesNotReplaceTheSettingsOfABackupFile(t *testing.T) {
+	t.Parallel()
+	for layout, failover := range map[string]bool{"pair": false, "failover": true} {
+		t.Run(layout, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx := t.Context()
+				c, log := afterForgottenChange(t, 1, failover, func(admin *pocketmq.Admin) {
+					require.NoError(t, admin.UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: -1}))
+					require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "last"}))
+				})
+				restartWithout(t, c, "topics.json")
+				time.Sleep(time.Minute)
+				require.NoError(t, c.Broker("broker-a", 0).Close()) // the next start finds a new file
+				require.NoError(t, c.Restart(ctx, "broker-a", 0))
+				require.NoError(t, c.Restart(ctx, "broker-a", 1))
+				time.Sleep(time.Minute)
+				assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+				assert.Contains(t, log.String(), staleSlave)
+				assert.Equal(t, tablesAt(t, c, 0), tablesAt(t, c, 1))
+			})
+		})
+	}
+}
