@@ -46,7 +46,7 @@ func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session,
 func (h *Handlers) startOffset(q *protocol.QueryConsumerOffsetRequest, member bool) (offset int64, ok bool) {
 	first := h.Storage.Store().MinOffset(q.Topic, q.QueueID)
 	if q.CommittedOnly {
-		return first, member && h.Progress.FromStart(q.Group, q.Topic) || q.WithIncarnation && h.Progress.AwaitsProgress()
+		return first, member && h.Progress.FromStart(q.Group, q.Topic) || (member || q.WithIncarnation) && h.Progress.AwaitsProgress()
 	}
 	// Without an offset in an empty queue, clients query its end, and skip what is sent in between.
 	if first == 0 && (h.Progress.ChoosesStart(q.Group, q.Topic) || h.Storage.Store().MaxOffset(q.Topic, q.QueueID) > 0) {

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -8,21 +9,22 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// groupLocked returns a consumer group for reading. An unknown one has no members and no view.
+func (g *Registry) groupLocked(name string) *group { return cmp.Or(g.consumers[name], &g.unknown) }
+
 // IsMember reports whether a session has registered in a consumer group.
 func (g *Registry) IsMember(name string, sessionID uint64) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	return gr != nil && gr.registrations[sessionID] != nil
+	return g.groupLocked(name).registrations[sessionID] != nil
 }
 
 // Subscribes reports whether a session subscribes to a topic other than the group's retry topic.
 func (g *Registry) Subscribes(name string, sessionID uint64) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	return gr != nil && gr.registrations[sessionID] != nil &&
-		slices.ContainsFunc(gr.registrations[sessionID].subscriptions, func(s protocol.Subscription) bool { return !message.IsRetryTopic(s.Topic) })
+	reg := g.groupLocked(name).registrations[sessionID]
+	return reg != nil && slices.ContainsFunc(reg.subscriptions, func(s protocol.Subscription) bool { return !message.IsRetryTopic(s.Topic) })
 }
 
 // StartsAtEnd reports whether a group's last heartbeat names the end of the queues as its start.
@@ -37,8 +39,8 @@ func (g *Registry) StartsAtEnd(name string) bool {
 func (g *Registry) ClientID(name string, sessionID uint64) string {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	if gr := g.consumers[name]; gr != nil && gr.registrations[sessionID] != nil {
-		return gr.registrations[sessionID].clientID
+	if reg := g.groupLocked(name).registrations[sessionID]; reg != nil {
+		return reg.clientID
 	}
 	return ""
 }
@@ -48,10 +50,9 @@ func (g *Registry) ClientID(name string, sessionID uint64) string {
 func (g *Registry) Connections(name string) (ids []string) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	if gr := g.consumers[name]; gr != nil {
-		for _, id := range gr.ids {
-			ids = append(ids, slices.Repeat([]string{id}, gr.clients[id])...)
-		}
+	gr := g.groupLocked(name)
+	for _, id := range gr.ids {
+		ids = append(ids, slices.Repeat([]string{id}, gr.clients[id])...)
 	}
 	return ids
 }
@@ -61,10 +62,7 @@ func (g *Registry) Connections(name string) (ids []string) {
 func (g *Registry) Superseded(name string, sessionID uint64) *Duplicate {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	if gr == nil {
-		return nil
-	}
+	gr := g.groupLocked(name)
 	reg := gr.registrations[sessionID]
 	if reg == nil || gr.clients[reg.clientID] == 1 {
 		return nil
@@ -79,12 +77,8 @@ func (g *Registry) Superseded(name string, sessionID uint64) *Duplicate {
 func (g *Registry) MemberTopics(name string) (topics []string) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	if gr == nil {
-		return nil
-	}
 	var last kind
-	for _, reg := range gr.byAge {
+	for _, reg := range g.groupLocked(name).byAge {
 		if reg.kind.known && reg.kind == last {
 			continue
 		}
@@ -109,10 +103,7 @@ func (g *Registry) Names() []string {
 func (g *Registry) Peers(name string) map[string]protocol.Handler {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	if gr == nil {
-		return nil
-	}
+	gr := g.groupLocked(name)
 	peers := make(map[string]protocol.Handler, len(gr.clients))
 	for id, at := range gr.members() {
 		if peer := gr.registrations[at].peer; peer != nil {

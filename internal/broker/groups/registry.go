@@ -80,6 +80,7 @@ type Registry struct {
 	views    sync.Map // group -> *view; written under mu
 	declared sync.Map // memberKey -> Declared; written under mu
 	limits   limits
+	unknown  group // never written; see groupLocked
 
 	mu        sync.RWMutex // guards everything below; a leaf, no callback runs under it
 	consumers map[string]*group
@@ -396,10 +397,7 @@ func (g *Registry) Expire(now time.Time, after time.Duration) []Change {
 // leaveLocked removes a session from a consumer group, and the group if it is then empty.
 // left is false if the client has another session in the group.
 func (g *Registry) leaveLocked(sessionID uint64, s *session, name string) (gr *group, clientID string, left bool) {
-	gr = g.consumers[name]
-	if gr == nil {
-		return nil, "", false
-	}
+	gr = g.groupLocked(name)
 	reg := gr.registrations[sessionID]
 	if reg == nil {
 		return nil, "", false
@@ -435,19 +433,15 @@ func (g *Registry) forgetLocked(sessionID uint64, s *session) {
 func (g *Registry) Members(name string) []string {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	if gr == nil {
-		return nil
-	}
-	return slices.Clone(gr.ids)
+	return slices.Clone(g.groupLocked(name).ids)
 }
 
 // Rank returns a client's index in Members and their number, or false if it is no member.
 func (g *Registry) Rank(name, clientID string) (rank, members int, ok bool) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	if gr == nil || gr.clients[clientID] == 0 {
+	gr := g.groupLocked(name)
+	if gr.clients[clientID] == 0 {
 		return 0, 0, false
 	}
 	return gr.index(clientID), len(gr.ids), true

@@ -62,10 +62,8 @@ func (g *Registry) DifferHarmlessly(name string) bool {
 func (g *Registry) Agree(name string) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	return gr == nil || !slices.ContainsFunc(gr.byAge, func(reg *registration) bool {
-		return !reg.kind.known || reg.kind != gr.byAge[0].kind
-	})
+	byAge := g.groupLocked(name).byAge
+	return !slices.ContainsFunc(byAge, func(reg *registration) bool { return !reg.kind.known || reg.kind != byAge[0].kind })
 }
 
 // Limits on the client data in Differ's text.

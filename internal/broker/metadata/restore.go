@@ -62,8 +62,7 @@ func (m *Metadata) Files() (saved, damaged TableSet) {
 // the master has stay, and so do the changes in its log that the slave lacks. epoch is that of the slave's log before the copy was taken.
 // fromBackup are the tables that lack only their last change.
 func (m *Metadata) Restore(lost, fromBackup TableSet, s snapshot.Snapshot, epoch int64) error {
-	var errs [3]error
-	st := m.storage.Store()
+	errs, st := [3]error{}, m.storage.Store()
 	stale := s.Position < st.Positions().Min-1
 	if stale {
 		lost &^= fromBackup & SettingTables

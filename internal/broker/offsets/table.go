@@ -387,10 +387,8 @@ func encodeTable(out []byte, lines []protocol.GroupOffset) []byte {
 		} else {
 			out = append(out, ',')
 		}
-		out = append(out, '"')
-		out = strconv.AppendInt(out, int64(l.QueueID), 10)
-		out = append(out, `":`...)
-		out = strconv.AppendInt(out, l.Offset, 10)
+		out = strconv.AppendInt(append(out, '"'), int64(l.QueueID), 10)
+		out = strconv.AppendInt(append(out, `":`...), l.Offset, 10)
 	}
 	if len(lines) > 0 {
 		out = append(out, "}\n"...)

@@ -132,7 +132,7 @@ func (t *Tracker) AwaitsProgress() bool {
 
 // FromStart reports whether a group without an offset starts at a queue's oldest message.
 func (t *Tracker) FromStart(group, topic string) bool {
-	return t.AwaitsProgress() || t.ChoosesStart(group, topic) && t.recorded(group, topic, t.Sources()).Of(topic).FromStart
+	return t.ChoosesStart(group, topic) && t.recorded(group, topic, t.Sources()).Of(topic).FromStart
 }
 
 // StartOffset returns where a group without an offset must start in a queue, so that it skips no

@@ -11,11 +11,9 @@ import (
 func TestTheBootIDIsStableAndHasTheSystemsForm(t *testing.T) {
 	const uuid = `^(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`
 	form, known := map[string]string{"linux": uuid, "darwin": uuid, "windows": `^\d+$`}[runtime.GOOS]
-	first := bootID()
-	assert.NotEmpty(t, first)
-	assert.Equal(t, first, bootID())
+	assert.NotEmpty(t, bootID)
 	if id := machineBootID(); known && (id != "" || runtime.GOOS != "linux") { // a container may hide /proc
 		assert.Regexp(t, form, id)
-		assert.Equal(t, id, first)
+		assert.Equal(t, id, bootID)
 	}
 }

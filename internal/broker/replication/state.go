@@ -158,7 +158,7 @@ func (s *State) NoteTables(saved, damaged metadata.TableSet) {
 	if missing != 0 {
 		s.log.Warn("metadata files are missing: unless a slave has them, check the retention of topics, the consumer groups and their subscriptions")
 	}
-	next.BackupTables = (next.BackupTables&next.LostTables | damaged&^next.LostTables) &^ missing
+	next.BackupTables = (next.BackupTables | damaged&^next.LostTables) &^ missing
 	next.LostTables |= missing | damaged
 	s.topicsLost = intact&metadata.TopicTable == 0
 	s.saved.Store(&next)
