@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -187,6 +188,49 @@ func TestAStaleSlaveDoesNotReplaceTheSettingsOfABackupFile(t *testing.T) {
 				assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
 				assert.Contains(t, log.String(), staleSlave)
 				assert.Equal(t, tablesAt(t, c, 0), tablesAt(t, c, 1))
+			})
+		})
+	}
+}
+
+func TestAStaleSlaveSuppliesTheLastChangeThatABackupFileLacks(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, broker := t.Context(), pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile}
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, broker), Topics: map[string]int{"filler": 1}, Dir: t.TempDir()})
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: -1}))
+		time.Sleep(time.Minute)
+		require.NoError(t, c.Broker("broker-a", 1).Close())
+		fillLog(t, c)
+		time.Sleep(time.Hour + pastRetention)
+		restartWithout(t, c, "topics.json")
+		require.NoError(t, c.Restart(ctx, "broker-a", 1))
+		time.Sleep(time.Minute)
+		assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+	})
+}
+
+func TestASlaveThatIsKilledAfterItRestartedItsLogHasNoOldOffset(t *testing.T) {
+	t.Parallel()
+	for _, runs := range []time.Duration{time.Second, 4 * time.Second} {
+		t.Run(runs.String(), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx := t.Context()
+				c, _ := afterForgottenChange(t, 1, true, func(admin *pocketmq.Admin) {
+					require.NoError(t, admin.DeleteTopic(ctx, "T"))
+					require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+				})
+				fillT(t, c, 0, 30)
+				require.NoError(t, c.Restart(ctx, "broker-a", 1))
+				time.Sleep(runs)
+				require.NoError(t, errors.Join(c.Kill("broker-a", 1), c.Kill("broker-a", 0)))
+				require.NoError(t, c.Restart(ctx, "broker-a", 1))
+				var in inbox
+				time.Sleep(time.Minute)
+				require.EqualValues(t, 1, masterOf(c))
+				waysToRead["push"](t, c, &in)
+				time.Sleep(time.Minute)
+				assert.True(t, once(t, &in, 30), "received %v", in.bodies())
 			})
 		})
 	}

@@ -101,6 +101,12 @@ func (t *Table[V]) Get(name string) (value V, ok bool) {
 	return value, false
 }
 
+// Has is Get without the value.
+func (t *Table[V]) Has(name string) bool {
+	_, ok := t.byName.Load(name)
+	return ok
+}
+
 // Version returns the data version.
 func (t *Table[V]) Version() protocol.DataVersion {
 	t.mu.RLock()

@@ -22,11 +22,7 @@ type Deletion struct {
 	Group string `json:"group,omitempty"`
 }
 
-func (m *Metadata) hasConfig(d Deletion) bool {
-	_, topic := m.Topics.Stored(d.Topic)
-	_, group := m.Groups.Get(d.Group)
-	return topic || group
-}
+func (m *Metadata) hasConfig(d Deletion) bool { return m.Topics.Has(d.Topic) || m.Groups.Has(d.Group) }
 
 // logSynced logs the start or the end of a deletion, and syncs the log.
 func (m *Metadata) logSynced(begun, finished Deletion) error {

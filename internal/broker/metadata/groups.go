@@ -33,7 +33,7 @@ func (m *Metadata) ValidateGroup(name string) error {
 
 // CheckGroupName refuses an illegal consumer group name.
 func (m *Metadata) CheckGroupName(name string) error {
-	if _, ok := m.Groups.Get(name); ok {
+	if m.Groups.Has(name) {
 		return nil // checked at creation
 	}
 	if err := m.ValidateGroup(name); err != nil {
@@ -44,7 +44,7 @@ func (m *Metadata) CheckGroupName(name string) error {
 
 // RequireGroup refuses a consumer group that does not exist.
 func (m *Metadata) RequireGroup(name string) error {
-	if _, ok := m.Groups.Get(name); ok {
+	if m.Groups.Has(name) {
 		return nil
 	}
 	if err := m.AdmitGroup(name); err != nil {
@@ -56,10 +56,7 @@ func (m *Metadata) RequireGroup(name string) error {
 
 // AdmitGroup refuses a consumer group that does not exist, unless its first use may create it.
 func (m *Metadata) AdmitGroup(name string) error {
-	if !m.cfg.NoAutoGroups || message.IsSystemGroup(name) {
-		return nil
-	}
-	if _, ok := m.Groups.Get(name); ok {
+	if !m.cfg.NoAutoGroups || message.IsSystemGroup(name) || m.Groups.Has(name) {
 		return nil
 	}
 	return protocol.Errorf(protocol.SubscriptionGroupNotExist,

@@ -138,6 +138,10 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 	if err := l.syncFirst(ctx); err != nil {
 		return err
 	}
+	l.meta.Offsets.Clamp(func(string, int) int64 { return 0 }) // the records that it skips may have lowered any
+	if err := l.store().WithReserve(l.meta.Offsets.Persist); err != nil {
+		return err
+	}
 	defer l.forgetLostRecords() // the log may now end before the confirmed position
 	return l.rewrite(ctx, 0, position-1, func(cfg *store.Config) error {
 		err := store.Clear(*cfg)

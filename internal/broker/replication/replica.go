@@ -191,7 +191,7 @@ func (r *Replica) Stop() {
 
 // Persist saves the confirmed position and what else changes while the broker runs.
 func (r *Replica) Persist() error {
-	saved, _ := r.meta.Files()
+	saved, _, _ := r.meta.Files()
 	return errors.Join(r.saveStaticRun(), r.state.persist(r.dispatchedSinceElection, saved))
 }
 

@@ -253,7 +253,7 @@ func (r *Replica) awaitTables(ctx context.Context) {
 func (r *Replica) restoreTables(ctx context.Context, p peer, lost metadata.TableSet, delays bool) error {
 	tables, err := snapshot.Fetch(ctx, p.conn, protocol.ReadSnapshotRequest{Settings: true, Progress: true}, r.cfg.Housekeeping)
 	if err == nil {
-		err = r.meta.Restore(lost, r.state.saved.Load().BackupTables, tables, p.log.LastEpoch)
+		err = r.meta.Restore(lost, r.state.saved.Load().LostAt, tables, p.log.LastEpoch)
 	}
 	if err == nil && delays {
 		limited, cancel := context.WithTimeout(ctx, r.cfg.FlushTimeout)

@@ -56,10 +56,10 @@ type savedState struct {
 	DropsApplied int64 `json:"dropsApplied,omitempty"`
 
 	// Tables have had a file. LostTables have lost it, or their latest version, and have
-	// not been restored from a replica. BackupTables are the lost ones that were loaded from their backup.
-	Tables       metadata.TableSet `json:"tables,omitempty"`
-	LostTables   metadata.TableSet `json:"lostTables,omitempty"`
-	BackupTables metadata.TableSet `json:"backupTables,omitempty"`
+	// not been restored from a replica. LostAt has the revisions of the topics and groups that were left.
+	Tables     metadata.TableSet `json:"tables,omitempty"`
+	LostTables metadata.TableSet `json:"lostTables,omitempty"`
+	LostAt     [2]int64          `json:"lostAt,omitzero"`
 
 	Failover *ha.ReplicaState `json:"failover,omitempty"` // nil without failover
 	// Boot is the machine's boot ID. After a reboot, unsynced writes may be lost.
@@ -149,7 +149,7 @@ func (s *State) MarkPowerLost() error {
 
 // NoteTables compares the files of the tables with those that there were. The next save
 // records the result.
-func (s *State) NoteTables(saved, damaged metadata.TableSet) {
+func (s *State) NoteTables(saved, damaged metadata.TableSet, left [2]int64) {
 	next, intact := *s.saved.Load(), saved&^damaged
 	missing := next.Tables &^ intact &^ damaged
 	if next == (savedState{}) && intact|damaged == 0 && !s.newLog { // this state was lost with them
@@ -158,8 +158,10 @@ func (s *State) NoteTables(saved, damaged metadata.TableSet) {
 	if missing != 0 {
 		s.log.Warn("metadata files are missing: unless a slave has them, check the retention of topics, the consumer groups and their subscriptions")
 	}
-	next.BackupTables = (next.BackupTables | damaged&^next.LostTables) &^ missing
-	next.LostTables |= missing | damaged
+	if next.LostTables != 0 { // the files have had guesses since
+		left = [2]int64{min(left[0], next.LostAt[0]), min(left[1], next.LostAt[1])}
+	}
+	next.LostTables, next.LostAt = next.LostTables|missing|damaged, left
 	s.topicsLost = intact&metadata.TopicTable == 0
 	s.saved.Store(&next)
 }
@@ -167,7 +169,7 @@ func (s *State) NoteTables(saved, damaged metadata.TableSet) {
 func (s *State) tablesRestored() error {
 	return s.update(func(next *savedState) bool {
 		lost := next.LostTables
-		next.LostTables, next.BackupTables = 0, 0
+		next.LostTables = 0
 		return lost != 0
 	})
 }
