@@ -138,7 +138,9 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 	if err := l.syncFirst(ctx); err != nil {
 		return err
 	}
-	l.meta.Offsets.Clamp(func(string, int) int64 { return 0 }) // the records that it skips may have lowered any
+	if len(l.meta.Offsets.Own()) == 0 || l.Failover() { // without failover, the master has yet to get those commits
+		l.meta.Offsets.Clamp(func(string, int) int64 { return 0 }) // the records that it skips may have lowered any
+	}
 	if err := l.store().WithReserve(l.meta.Offsets.Persist); err != nil {
 		return err
 	}
