@@ -137,8 +137,9 @@ func openBelow(t *testing.T, dir string) []string {
 	return list
 }
 
+// Not parallel: openBelow reads the descriptors one by one, so it counts too many if the store
+// moves to numbers that another test has just freed.
 func TestOpenFilesDoNotGrowWithTheStore(t *testing.T) {
-	t.Parallel()
 	cfg := sweepConfig(t) // many index files
 	cfg.FlushInterval, cfg.CheckpointInterval = time.Millisecond, 10*time.Millisecond
 	s := mustOpen(t, cfg)
