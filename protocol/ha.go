@@ -107,6 +107,7 @@ type ReadReplicaResponse struct {
 	Confirmed  int64 // the replica does not truncate its log below this position
 	LastEpoch  int64 // the last epoch in the log
 	Promised   int64 // the highest epoch that it has followed without failover
+	LostTables int64 // the tables that it cannot supply, as bits: 1 topics, 2 groups, 4 offsets
 
 	Beginning []byte   // the state that precedes the log; empty if the log begins at position 1
 	Records   [][]byte // log entries starting at From, all of one epoch

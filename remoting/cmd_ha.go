@@ -53,6 +53,7 @@ func readReplicaResponse(b *binder, r *protocol.ReadReplicaResponse) {
 	b.long("confirmed", &r.Confirmed)
 	b.long("lastEpoch", &r.LastEpoch)
 	b.long("promised", &r.Promised)
+	b.long("lostTables", &r.LostTables, omitZero)
 	b.long("epoch", &r.Epoch)
 	b.periods("pauses", &r.Pauses)
 	if !b.decoding {

@@ -19,13 +19,18 @@ import (
 // restartWithout kills broker-a/0, and restarts it without the files in its config directory that match a pattern.
 func restartWithout(t *testing.T, c *pocketmq.Cluster, pattern string) {
 	require.NoError(t, c.Kill("broker-a", 0))
-	files, err := filepath.Glob(filepath.Join(c.Broker("broker-a", 0).Dir(), "config", pattern))
+	removeFiles(t, c.Broker("broker-a", 0), filepath.Join("config", pattern))
+	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+}
+
+// removeFiles removes what matches a pattern from the directory of a stopped broker.
+func removeFiles(t *testing.T, b *pocketmq.Broker, pattern string) {
+	files, err := filepath.Glob(filepath.Join(b.Dir(), pattern))
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
 	for _, file := range files {
 		require.NoError(t, os.RemoveAll(file))
 	}
-	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 }
 
 // masterWithout returns a pair whose slave is stopped, and whose master has lost the files that match a pattern.
@@ -233,5 +238,87 @@ func TestASlaveThatIsKilledAfterItRestartedItsLogHasNoOldOffset(t *testing.T) {
 				assert.True(t, once(t, &in, 30), "received %v", in.bodies())
 			})
 		})
+	}
+}
+
+func TestASlaveThatIsKilledAfterItRestartedItsLogKnowsTheGroupsThatBeganMeanwhile(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ failover, elected bool }{
+		"elected":                        {true, true},
+		"supplies offsets":               {false, false},
+		"supplies offsets with failover": {true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx := t.Context()
+				c, _ := afterForgottenChange(t, 1, test.failover, func(admin *pocketmq.Admin) {
+					require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", ReadQueues: 1, Retention: -1}))
+					require.NoError(t, admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "late"}))
+					require.NoError(t, admin.SetOffset(ctx, "late", queue("U", "broker-a", 0), 0))
+				})
+				require.NoError(t, second(producer(t, c, pocketmq.ProducerConfig{}).Send(ctx, text("U", "backlog"))))
+				require.NoError(t, c.Restart(ctx, "broker-a", 1))
+				time.Sleep(2 * time.Second) // less than the period of saves
+				require.NoError(t, c.Kill("broker-a", 1))
+				if test.elected {
+					require.NoError(t, c.Kill("broker-a", 0))
+				} else {
+					restartWithout(t, c, "consumerOffset.json*")
+				}
+				require.NoError(t, c.Restart(ctx, "broker-a", 1))
+				time.Sleep(time.Minute)
+				var in inbox
+				consumer(t, c, pocketmq.ConsumerConfig{Group: "late", From: pocketmq.FromEnd, Subscriptions: all("U"), Handler: in.handler("late")})
+				time.Sleep(time.Minute)
+				assert.Equal(t, []string{"backlog"}, in.bodies())
+			})
+		})
+	}
+}
+
+func TestAMasterRestoresNoTableFromASlaveThatLacksIt(t *testing.T) {
+	t.Parallel()
+	const noReplica = "no replica has the lost metadata"
+	for layout, failover := range map[string]bool{"static": false, "failover": true} {
+		for damage, pattern := range map[string]string{"lost topics": "config/topics.json*", "lost config": "config", "empty": "*"} {
+			for other, intact := range map[string]bool{"intact": true, "alike": false} {
+				t.Run(layout+"/"+damage+"/"+other, func(t *testing.T) {
+					bubble(t, func(t *testing.T) {
+						ctx, log := t.Context(), new(lockedBuffer)
+						c := run(t, pocketmq.ClusterConfig{
+							Groups: pair(2, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile, Failover: failover}),
+							Topics: map[string]int{"filler": 1}, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil)),
+						})
+						require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
+						fillLog(t, c)
+						time.Sleep(time.Hour + pastRetention)
+						fillT(t, c, 0, 1)
+						require.NoError(t, errors.Join(c.Broker("broker-a", 1).Close(), c.Broker("broker-a", 2).Close()))
+						removeFiles(t, c.Broker("broker-a", 1), pattern)
+						if !intact {
+							removeFiles(t, c.Broker("broker-a", 2), pattern)
+						}
+						restartWithout(t, c, "topics.json*")
+						time.Sleep(time.Minute)
+
+						require.NoError(t, c.Restart(ctx, "broker-a", 1))
+						time.Sleep(time.Minute)
+						assert.ErrorContains(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U"}), "has lost metadata")
+
+						require.NoError(t, c.Restart(ctx, "broker-a", 2))
+						time.Sleep(time.Minute)
+						assert.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U"}))
+						if intact {
+							assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+							assert.NotContains(t, log.String(), noReplica)
+						} else {
+							assert.Contains(t, log.String(), noReplica)
+						}
+						time.Sleep(time.Minute)
+						assert.Equal(t, tablesAt(t, c, 0), tablesAt(t, c, 1))
+					})
+				})
+			}
+		}
 	}
 }

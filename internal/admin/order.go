@@ -72,7 +72,10 @@ func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers 
 			return err
 		}
 		c = parseOrderConf(old).without(scope)
-		absent, _ := a.client.AbsentBrokers(ctx, topic) // RocketMQ's name servers cannot tell
+		absent, err := a.client.AbsentBrokers(ctx, topic)
+		if err != nil && len(stopped) > 0 && !errors.Is(err, protocol.ErrNotSupported) { // RocketMQ's name servers cannot tell
+			return err
+		}
 		for _, name := range namesOf(stopped, among(brokers)) {
 			if parseOrderConf(old).queues(name) > 0 || slices.Contains(absent, name) {
 				c = append(c, fmt.Sprintf("%s:%d", name, queues))

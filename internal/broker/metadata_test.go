@@ -32,7 +32,7 @@ func copying(t *testing.T, f func(c *copied)) {
 		c.master, c.conns[0] = startBroker(t)
 		c.slave, c.conns[1] = startBroker(t)
 		c.slave.meta.Demote()
-		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(c.conns[0]), time.Second)
+		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(c.conns[0]), time.Second, func() error { return nil })
 		f(c)
 	})
 }
@@ -167,7 +167,7 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 		assert.ErrorIs(c, err, protocol.ErrStaleVersion)
 		c.master.meta.Demote()
 		c.send(0, 50, "T", "")
-		back := c.master.meta.NewSyncer(protocol.FromBrokerConn(c.conns[1]), time.Second)
+		back := c.master.meta.NewSyncer(protocol.FromBrokerConn(c.conns[1]), time.Second, func() error { return nil })
 		require.NoError(c, back.Sync(ctx, 0, false))
 		assert.EqualValues(c, 90, c.offset(c.master))
 	})
@@ -176,7 +176,7 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 func TestACopyContinuesAfterOnePartFails(t *testing.T) {
 	copying(t, func(c *copied) {
 		c.commit(0, 0)
-		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(withoutTopics{c.conns[0]}), time.Second)
+		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(withoutTopics{c.conns[0]}), time.Second, func() error { return nil })
 		assert.ErrorContains(c, c.copy.Sync(c.Context(), 0, false), "topics: ")
 		assert.Zero(c, c.offset(c.slave))
 	})

@@ -150,7 +150,7 @@ func (a *Machine) Restore(data []byte) error {
 			return err
 		}
 	}
-	if have := a.meta.revisions(); s.TopicRevision > have.topics || s.GroupRevision > have.groups || s.Move > have.offsets {
+	if have := a.meta.revisions(); s.TopicRevision > have.Topics || s.GroupRevision > have.Groups || s.Move > have.Offsets {
 		return errors.New("the metadata files lack changes that it covers")
 	}
 	a.mu.Lock()

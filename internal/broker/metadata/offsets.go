@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Commit stores a consumer offset, lowered to its OffsetLimit. It ignores the offset while a
@@ -106,6 +107,16 @@ func (m *Metadata) ClampOffsets() (lowered bool) {
 		m.env.Log.Warn("committed offsets beyond the end of their queues were lowered", "offsets", n)
 	}
 	return n > 0
+}
+
+// Rewind durably lowers the offsets to where the queues of an empty log start. A slave's own commits stay.
+func (m *Metadata) Rewind(queues []store.QueueStart) error {
+	starts := make(map[offsets.Key]int64, len(queues))
+	for _, q := range queues {
+		starts[offsets.Key{Topic: q.Topic, Queue: q.ID}] = q.Next
+	}
+	m.Offsets.Clamp(func(topic string, queue int) int64 { return starts[offsets.Key{Topic: topic, Queue: queue}] }, m.Offsets.Own()...)
+	return m.storage.Store().WithReserve(m.Offsets.Persist)
 }
 
 // SaveLowered saves the offsets if ClampOffsets has lowered any. After new appends, a start could not lower them.

@@ -45,8 +45,8 @@ func (cfg *Config) file(t TableSet) string {
 	return filepath.Join(cfg.Dir, name)
 }
 
-// Files returns the tables that have a file, those that were loaded from its backup, and the revisions of the topics and groups.
-func (m *Metadata) Files() (saved, damaged TableSet, revisions [2]int64) {
+// Files returns the tables that have a file, those that were loaded from its backup, and the revisions.
+func (m *Metadata) Files() (saved, damaged TableSet, _ Revisions) {
 	for t, damage := range map[TableSet]error{TopicTable: m.Topics.Damaged(), GroupTable: m.Groups.Damaged(), OffsetTable: m.Offsets.Damaged()} {
 		if _, err := os.Stat(m.cfg.file(t)); err == nil {
 			saved |= t
@@ -55,13 +55,16 @@ func (m *Metadata) Files() (saved, damaged TableSet, revisions [2]int64) {
 			damaged |= t
 		}
 	}
-	return saved, damaged, [2]int64{m.Topics.Revision(), m.Groups.Revision()}
+	return saved, damaged, m.revisions()
 }
 
 // Restore merges a slave's copies of tables that this master has lost. Entries that only
-// the master has stay, and so do the changes in its log that the slave lacks. epoch is that of the slave's log before the copy was taken.
-// left has the revisions that Files returned after the loss.
-func (m *Metadata) Restore(lost TableSet, left [2]int64, s snapshot.Snapshot, epoch int64) error {
+// the master has stay, and so do the changes in its log that the slave lacks. slave describes it before the copy was taken.
+// loaded is what Files returned after the loss.
+func (m *Metadata) Restore(lost TableSet, loaded Revisions, s snapshot.Snapshot, slave *protocol.ReadReplicaResponse) error {
+	if lost&TableSet(slave.LostTables) != 0 {
+		s.Position = 0 // their age is unknown
+	}
 	errs, st := [3]error{}, m.storage.Store()
 	stale := s.Position < st.Positions().Min-1
 	if stale {
@@ -69,7 +72,7 @@ func (m *Metadata) Restore(lost TableSet, left [2]int64, s snapshot.Snapshot, ep
 			"check the retention of topics, the consumer groups, their subscriptions and offsets")
 	}
 	newerTopics, newerGroups := m.changedSince(s)
-	if lost&TopicTable != 0 && !(stale && s.Topics.Revision < left[0]) {
+	if lost&TopicTable != 0 && !(stale && s.Topics.Revision < loaded.Topics) {
 		configs := slices.DeleteFunc(s.Topics.Values, func(c protocol.TopicConfig) bool { return slices.Contains(newerTopics, c.Name) })
 		for i, c := range configs {
 			if own, ok := m.Topics.Get(c.Name); ok { // it may hold messages in more queues by now
@@ -80,7 +83,7 @@ func (m *Metadata) Restore(lost TableSet, left [2]int64, s snapshot.Snapshot, ep
 		m.notify(applied{topics: changed.Put})
 		errs[0] = errors.Join(err, m.CreateConfiguredTopics())
 	}
-	if lost&GroupTable != 0 && !(stale && s.Groups.Revision < left[1]) {
+	if lost&GroupTable != 0 && !(stale && s.Groups.Revision < loaded.Groups) {
 		configs := slices.DeleteFunc(s.Groups.Values, func(c protocol.GroupConfig) bool { return slices.Contains(newerGroups, c.Name) })
 		for i, c := range configs {
 			configs[i].Records = m.Records(c.Name).Merge(c.Records...)
@@ -105,7 +108,7 @@ func (m *Metadata) Restore(lost TableSet, left [2]int64, s snapshot.Snapshot, ep
 				own = append(own, protocol.OwnOffset{GroupOffset: o, Moved: s.Offsets.Moved})
 			}
 		}
-		errs[2] = m.MergeOffsets(own, epoch)
+		errs[2] = m.MergeOffsets(own, slave.LastEpoch)
 	}
 	return errors.Join(errs[:]...)
 }

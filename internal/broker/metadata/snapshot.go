@@ -29,11 +29,11 @@ func (m *Metadata) Snapshot(ctx context.Context, q *protocol.ReadSnapshotRequest
 	return s, err
 }
 
-// revisions are the numbers of the tables' last changes.
-type revisions struct{ topics, groups, offsets int64 }
+// Revisions are the numbers of the tables' last changes. Their JSON encoding is part of the storage format.
+type Revisions struct{ Topics, Groups, Offsets int64 }
 
-func (m *Metadata) revisions() revisions {
-	return revisions{m.Topics.Revision(), m.Groups.Revision(), m.Offsets.Moves()}
+func (m *Metadata) revisions() Revisions {
+	return Revisions{m.Topics.Revision(), m.Groups.Revision(), m.Offsets.Moves()}
 }
 
 // Install gives the next master the snapshot of one that hands over. Promote must follow, to lower
@@ -44,25 +44,25 @@ func (m *Metadata) Install(ctx context.Context, s snapshot.Snapshot) error {
 
 // installSettings replaces the topics and groups, if s has them, and saves them. Changes that were
 // applied since the tables had the given revisions stay.
-func (m *Metadata) installSettings(s snapshot.Snapshot, before revisions) error {
+func (m *Metadata) installSettings(s snapshot.Snapshot, before Revisions) error {
 	if s.Topics == nil || s.Groups == nil {
 		return nil
 	}
-	topics, topicsErr := m.Topics.Replace(*s.Topics, before.topics)
+	topics, topicsErr := m.Topics.Replace(*s.Topics, before.Topics)
 	if topicsErr == nil && m.Topics.Revision() == s.Topics.Revision {
 		m.topicsAt.Raise(max(s.Position, 1))
 	}
-	groups, groupsErr := m.Groups.Replace(*s.Groups, before.groups)
+	groups, groupsErr := m.Groups.Replace(*s.Groups, before.Groups)
 	m.notify(applied{topics: topics.All(), groups: groups.All()})
 	return errors.Join(topicsErr, groupsErr, m.Topics.Persist(), m.Groups.Persist())
 }
 
 // installProgress is installSettings for the offsets and the delay progress.
-func (m *Metadata) installProgress(ctx context.Context, s snapshot.Snapshot, before revisions) error {
+func (m *Metadata) installProgress(ctx context.Context, s snapshot.Snapshot, before Revisions) error {
 	if s.Offsets == nil {
 		return nil
 	}
-	err := m.Offsets.Replace(*s.Offsets, s.Omitted, before.offsets)
+	err := m.Offsets.Replace(*s.Offsets, s.Omitted, before.Offsets)
 	m.notify(applied{moved: true})
 	return errors.Join(err, m.InstallDelays(ctx, s))
 }

@@ -15,37 +15,42 @@ import (
 // Syncer exchanges commits between a slave and its master over one connection, and gives the slave
 // the settings that its log does not. It is not safe for concurrent use. Java: SlaveSynchronize.
 type Syncer struct {
-	meta    *Metadata
-	master  protocol.Handler
-	timeout time.Duration // of each request
+	meta     *Metadata
+	master   protocol.Handler
+	timeout  time.Duration // of each request
+	copied   func() error  // called when all tables have been replaced
+	settings bool          // they were copied over this connection
 
 	// pending waits for the log. A newer snapshot does not replace it, or a slave that always lags
 	// slightly would never install one.
 	pending *snapshot.Snapshot
-	before  revisions // from before pending was requested
+	before  Revisions // from before pending was requested
 }
 
 // NewSyncer returns a Syncer for a new connection. The master may have changed its settings at its start.
-func (m *Metadata) NewSyncer(master protocol.Handler, timeout time.Duration) *Syncer {
+func (m *Metadata) NewSyncer(master protocol.Handler, timeout time.Duration, copied func() error) *Syncer {
 	m.Follow()
-	return &Syncer{meta: m, master: master, timeout: timeout}
+	return &Syncer{meta: m, master: master, timeout: timeout, copied: copied}
 }
 
 // Sync passes the slave's own commits to the master, and reads a snapshot. masterEnd is a position that the
-// master's log had before the call.
-func (s *Syncer) Sync(ctx context.Context, masterEnd int64, onlySettings bool) error {
+// master's log had before the call. With first the offsets do not wait for the log, and Rewind must follow.
+func (s *Syncer) Sync(ctx context.Context, masterEnd int64, first bool) error {
 	earlier := errors.Join(s.InstallPending(ctx), s.passCommits(ctx))
 	m, stalled := s.meta, s.pending != nil // a log that stalls on a full disk does not bring the settings that would free it
-	q := protocol.ReadSnapshotRequest{Settings: stalled || m.Topics.NeedsCopy() || m.Groups.NeedsCopy(), Progress: !stalled && !onlySettings}
+	q := protocol.ReadSnapshotRequest{Settings: stalled || m.Topics.NeedsCopy() || m.Groups.NeedsCopy(), Progress: !stalled}
 	before := m.revisions()
 	if q.Progress {
 		q.Digest = m.Offsets.Digest()
 	}
 	got, err := snapshot.Fetch(ctx, s.master, q, s.timeout)
-	if got.Offsets != nil {
+	if got.Offsets != nil && first {
+		err = errors.Join(err, m.Offsets.Replace(*got.Offsets, got.Omitted, before.Offsets))
+	} else if got.Offsets != nil {
 		s.pending, s.before = &got, before
 	}
 	err = errors.Join(err, m.installSettings(snapshot.Snapshot{Topics: got.Topics, Groups: got.Groups, Position: masterEnd}, before))
+	s.settings = s.settings || err == nil
 	if m.unregistered.Swap(false) {
 		m.warnUnregistered(m.registrar.Register(ctx, registrar.Timeout))
 	}
@@ -57,17 +62,23 @@ func (s *Syncer) Pending() bool { return s.pending != nil }
 
 // InstallPending installs the progress of that snapshot if its position is dispatched.
 func (s *Syncer) InstallPending(ctx context.Context) error {
-	m, got := s.meta, s.pending
-	if got == nil || got.Position > m.storage.Store().Positions().Dispatched {
+	m, got, log := s.meta, s.pending, s.meta.storage.Store().Positions()
+	if got == nil || got.Position > log.Dispatched {
 		return nil
 	}
-	s.pending = nil
-	if now := m.revisions(); now.topics < got.TopicRevision || now.groups < got.GroupRevision { // the master could not log a change
+	if s.pending = nil; got.Position < log.Min-1 { // the log has restarted, and skipped later changes
+		return nil
+	}
+	if now := m.revisions(); now.Topics < got.TopicRevision || now.Groups < got.GroupRevision { // the log lacks a change
+		s.settings = false
 		m.Follow()
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	return m.installProgress(ctx, *got, s.before)
+	if err := m.installProgress(ctx, *got, s.before); err != nil || !s.settings {
+		return err
+	}
+	return s.copied()
 }
 
 // passCommits ends after the commits that the slave has now, because consumers may add more.

@@ -302,10 +302,13 @@ func (t *Table) OfQueue(topic string, queue int) map[string]int64 {
 // Clamp lowers each offset, including resets and own offsets, to limit, the end of its
 // queue. It returns how many it lowered. limit runs without a lock. Without Clamp, new
 // messages would count as consumed after a crash or failover that lost the log's tail.
-func (t *Table) Clamp(limit func(topic string, queue int) int64) (n int) {
+func (t *Table) Clamp(limit func(topic string, queue int) int64, except ...protocol.OwnOffset) (n int) {
 	t.mu.RLock()
 	cells, resets := maps.Clone(t.cells), maps.Clone(t.resets)
 	t.mu.RUnlock()
+	for _, o := range except {
+		delete(cells, groupQueueOf(o.GroupOffset))
+	}
 	for key, c := range cells {
 		end := max(limit(key.topic, key.queue), 0)
 		for at := c.Load(); at > end; at = c.Load() {
@@ -337,8 +340,10 @@ func (t *Table) Persist() error {
 		t.dirty.Store(true)
 		return fmt.Errorf("consumer offsets: %w", err)
 	}
-	if moves != t.backedUp && t.file.BackUp() == nil { // offsets from before a move could skip messages
+	if moves == t.backedUp || t.file.BackUp() == nil { // offsets from before a move could skip messages
 		t.backedUp = moves
+	} else {
+		t.dirty.Store(true) // the change is saved, and the next call repeats the backup
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func (r *Replica) findCopy(from int64) (b ha.Batch, none bool) {
 		}
 	}
 	corrupt, silent := countCorrupt(absent)
-	return b, silent == 0 && len(peers)+corrupt >= max(1, r.cfg.GroupSize-1)
+	return b, silent == 0 && r.allOthers(len(peers)+corrupt)
 }
 
 // countCorrupt sorts the failures of dialPeers into corruption and the rest.

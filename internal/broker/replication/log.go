@@ -85,8 +85,8 @@ func (r *Replica) dispatchedSinceElection() int64 {
 }
 
 func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
-	if b.First == 1 && !l.settingsCopied.Load() {
-		if err := l.syncFirst(ctx); err != nil {
+	if b.First == 1 && !l.tablesCopied.Load() {
+		if err := l.fitTables(ctx, nil); err != nil {
 			return err
 		}
 	}
@@ -129,19 +129,15 @@ func (l replicaLog) Cut(ctx context.Context, last int64) error {
 
 func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) error {
 	var b *store.Beginning
+	var queues []store.QueueStart
 	if len(state) > 0 {
 		b = new(store.Beginning)
 		if err := json.Unmarshal(state, b); err != nil || b.Position != position {
 			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, truncate.Name(string(state)), store.ErrDamaged)
 		}
+		queues = b.Queues
 	}
-	if err := l.syncFirst(ctx); err != nil {
-		return err
-	}
-	if len(l.meta.Offsets.Own()) == 0 || l.Failover() { // without failover, the master has yet to get those commits
-		l.meta.Offsets.Clamp(func(string, int) int64 { return 0 }) // the records that it skips may have lowered any
-	}
-	if err := l.store().WithReserve(l.meta.Offsets.Persist); err != nil {
+	if err := l.fitTables(ctx, queues); err != nil {
 		return err
 	}
 	defer l.forgetLostRecords() // the log may now end before the confirmed position

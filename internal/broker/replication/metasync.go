@@ -81,18 +81,22 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 	}
 }
 
-// syncFirst precedes the start of the log at a slave with failover. Otherwise it could be elected
-// without the settings that precede its first record.
-func (r *Replica) syncFirst(ctx context.Context) error {
-	if !r.Failover() {
-		return nil
+// fitTables precedes a log whose queues start at the given offsets. The tables may lack changes that
+// are in none of its records. With failover the slave copies them, because it may be elected. Otherwise
+// they count as lost until the next sync, for which replication does not wait.
+func (r *Replica) fitTables(ctx context.Context, queues []store.QueueStart) (err error) {
+	if r.Failover() {
+		var link metadataLink
+		defer link.close()
+		err = r.syncOnce(ctx, &link, true, true)
+	} else {
+		defer node.Signal(r.syncNow)
+		err = r.store().WithReserve(func() error { return r.state.setLost(metadata.AllTables, 0) })
 	}
-	var link metadataLink
-	defer link.close()
-	if err := r.syncOnce(ctx, &link, true, true); err != nil {
-		return fmt.Errorf("topics and groups of the master: %w", err)
+	if err != nil {
+		return fmt.Errorf("metadata of the master: %w", err)
 	}
-	return nil
+	return r.meta.Rewind(queues)
 }
 
 // masterClientAddr returns where the master serves requests. serving means that it has accepted
@@ -110,8 +114,8 @@ func (r *Replica) masterClientAddr(ctx context.Context, serving bool) (string, e
 	return master.Client, nil
 }
 
-// syncOnce connects if necessary. Unless full, it only imports pending tables. With first it
-// copies only the settings, from a master that has accepted this slave's connection.
+// syncOnce connects if necessary. Unless full, it only imports pending tables. first is
+// for fitTables, whose master has accepted this slave's connection.
 func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first bool) error {
 	status, _ := r.MasterLink()
 	if errors.Is(status.Err, ha.ErrConfirmedMissing) || errors.Is(status.Err, ha.ErrDiverged) || errors.Is(status.Err, ha.ErrOldEpoch) {
@@ -133,7 +137,7 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first 
 		if err != nil {
 			return err
 		}
-		*link = metadataLink{addr, conn, r.meta.NewSyncer(conn, timeout)}
+		*link = metadataLink{addr, conn, r.meta.NewSyncer(conn, timeout, r.noteCopy)}
 	}
 	if !full {
 		return link.syncer.InstallPending(ctx)
@@ -151,11 +155,21 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first 
 	if err := errors.Join(err, syncErr); err != nil {
 		return err
 	}
-	r.settingsCopied.Store(true)
 	if r.masterFirst.Swap(start) != start && start > r.store().Positions().Min {
 		r.store().DeleteExpired()
 	}
-	return r.state.tablesRestored()
+	return nil
+}
+
+// noteCopy follows the installation of a whole snapshot. Lost tables are restored once it is saved.
+func (r *Replica) noteCopy() error {
+	if r.state.saved.Load().LostTables != 0 || r.storage.Written() == 0 {
+		if err := r.store().WithReserve(r.meta.Persist); err != nil {
+			return err
+		}
+	}
+	r.tablesCopied.Store(true)
+	return r.state.setLost(0, metadata.AllTables)
 }
 
 // readMasterLog copies the pauses of the master's log, and returns its first position.

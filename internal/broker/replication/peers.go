@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -51,6 +52,9 @@ func (r *Replica) dialPeers(ctx context.Context, q protocol.ReadReplicaRequest) 
 	})
 	return peers, absent
 }
+
+// allOthers reports whether so many replicas are the rest of the group. If its size is unknown, one is.
+func (r *Replica) allOthers(replicas int) bool { return replicas >= max(1, r.cfg.GroupSize-1) }
 
 func closePeers(peers []peer) {
 	for _, p := range peers {
@@ -106,7 +110,10 @@ func (r *Replica) ReadReplica(ctx context.Context, _ *node.Session, q *protocol.
 	log := replicaLog{r}
 	resp := &protocol.ReadReplicaResponse{LastEpoch: r.lastEpoch(), Promised: localEpochs{r.state}.Highest(), Confirmed: log.Confirmed()}
 	resp.First, resp.End = log.Bounds()
-	resp.Pauses = r.store().Pauses()
+	resp.Pauses, resp.LostTables = r.store().Pauses(), int64(r.state.saved.Load().LostTables)
+	if resp.End == 0 && !r.tablesCopied.Load() { // its directory may be new
+		resp.LostTables = int64(metadata.AllTables)
+	}
 	if q.ProbeDisk {
 		if err := errors.Join(r.storage.Err(), r.state.update(func(*savedState) bool { return true })); err != nil {
 			return nil, r.storage.WriteError(err)

@@ -111,19 +111,19 @@ type Replica struct {
 	nextListener *epochListener    // holds slaves that connect during a promotion
 	snapshot     snapshot.Snapshot // from the master that hands over
 
-	role           atomic.Pointer[Role]
-	slaves         atomic.Pointer[ha.Slaves]   // nil unless it serves replication
-	receiver       atomic.Pointer[ha.Receiver] // nil unless it is a slave
-	writes         node.InFlight               // master-only requests
-	handoverEpoch  atomic.Int64                // the last epoch as master, if it is being or was handed over; else 0
-	announced      atomic.Bool                 // it has tried to register in its current role
-	metaSynced     atomic.Bool                 // it has tried one metadata sync with its current master
-	masterFirst    atomic.Int64                // see MasterFirst
-	settingsCopied atomic.Bool                 // a metadata sync has succeeded since the start
-	noTableSource  atomic.Bool                 // the master knew of no slave at its start, or cannot read from its slaves
-	renounced      atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
-	noEpoch        atomic.Pointer[error]       // why a master without failover cannot begin its epoch
-	stateErr       atomic.Pointer[error]       // why the election state cannot be saved
+	role          atomic.Pointer[Role]
+	slaves        atomic.Pointer[ha.Slaves]   // nil unless it serves replication
+	receiver      atomic.Pointer[ha.Receiver] // nil unless it is a slave
+	writes        node.InFlight               // master-only requests
+	handoverEpoch atomic.Int64                // the last epoch as master, if it is being or was handed over; else 0
+	announced     atomic.Bool                 // it has tried to register in its current role
+	metaSynced    atomic.Bool                 // it has tried one metadata sync with its current master
+	masterFirst   atomic.Int64                // see MasterFirst
+	tablesCopied  atomic.Bool                 // a whole snapshot has been installed since the start
+	noTableSource atomic.Bool                 // the master knew of no slave at its start, or cannot read from its slaves
+	renounced     atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
+	noEpoch       atomic.Pointer[error]       // why a master without failover cannot begin its epoch
+	stateErr      atomic.Pointer[error]       // why the election state cannot be saved
 
 	restoring slowlock.Mutex // serializes RestoreTables
 	confirmed node.Watch     // a master has dispatched more, or was fenced

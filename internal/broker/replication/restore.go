@@ -82,7 +82,7 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 	if tables == 0 {
 		return true, nil
 	}
-	return true, errors.Join(r.restoreTables(ctx, p, tables, r.state.newLog), r.meta.InferTopicsAfter(end))
+	return true, errors.Join(r.restoreTables(ctx, peers, tables, r.state.newLog), r.meta.InferTopicsAfter(end))
 }
 
 // takeCommits merges the offsets that slaves accepted while the master was down, so that it
@@ -170,7 +170,7 @@ func (r *Replica) enoughSlaves(peers []peer) bool {
 			needed--
 		}
 	}
-	return needed <= 0 || len(peers) >= max(1, r.cfg.GroupSize-1)
+	return needed <= 0 || r.allOthers(len(peers))
 }
 
 // copyLog appends the peer's records after end. It returns false if the logs diverge.
@@ -213,7 +213,7 @@ func (r *Replica) AwaitsTables(tables metadata.TableSet) error {
 		return nil
 	}
 	return protocol.Errorf(protocol.ServiceNotAvailable,
-		"%s has lost metadata, which another replica must supply: start one, with an empty directory if its own is lost", r.env.Node())
+		"%s has lost metadata, which the other replicas must supply: start them, each with an empty directory if its own is lost", r.env.Node())
 }
 
 // RestoreTables fetches the tables that a master has lost. It precedes each export of a table, with which a
@@ -230,7 +230,9 @@ func (r *Replica) RestoreTables(ctx context.Context, needed metadata.TableSet) e
 	defer closePeers(peers)
 	switch lost := r.state.saved.Load().LostTables; {
 	case lost != 0 && len(peers) > 0:
-		return r.restoreTables(ctx, peers[0], lost, false)
+		if err := r.restoreTables(ctx, peers, lost, false); err != nil {
+			return err
+		}
 	case errors.Is(absent, protocol.ErrNotSupported):
 		r.noTableSource.Store(true)
 	case lost != 0 && absent != nil:
@@ -250,10 +252,27 @@ func (r *Replica) awaitTables(ctx context.Context) {
 	}
 }
 
-func (r *Replica) restoreTables(ctx context.Context, p peer, lost metadata.TableSet, delays bool) error {
+// restoreTables takes each table from the first peer that has it. The rest stay lost until all replicas
+// have responded, and then get what the first peer has left.
+func (r *Replica) restoreTables(ctx context.Context, peers []peer, lost metadata.TableSet, delays bool) error {
+	r.noTableSource.Store(false)
+	err := r.state.setLost(lost, 0)
+	for _, p := range peers {
+		if intact := r.state.saved.Load().LostTables &^ metadata.TableSet(p.log.LostTables); err == nil && intact != 0 {
+			err = r.copyTables(ctx, p, intact, delays)
+		}
+	}
+	if lost = r.state.saved.Load().LostTables; err != nil || lost == 0 || !r.allOthers(len(peers)) {
+		return err
+	}
+	r.env.Log.Warn("no replica has the lost metadata: check the retention of topics, the consumer groups, their subscriptions and offsets")
+	return r.copyTables(ctx, peers[0], lost, delays)
+}
+
+func (r *Replica) copyTables(ctx context.Context, p peer, lost metadata.TableSet, delays bool) error {
 	tables, err := snapshot.Fetch(ctx, p.conn, protocol.ReadSnapshotRequest{Settings: true, Progress: true}, r.cfg.Housekeeping)
 	if err == nil {
-		err = r.meta.Restore(lost, r.state.saved.Load().LostAt, tables, p.log.LastEpoch)
+		err = r.meta.Restore(lost, r.state.saved.Load().Loaded, tables, p.log)
 	}
 	if err == nil && delays {
 		limited, cancel := context.WithTimeout(ctx, r.cfg.FlushTimeout)
@@ -268,5 +287,5 @@ func (r *Replica) restoreTables(ctx context.Context, p peer, lost metadata.Table
 		r.meta.RegisterTopics()
 		r.hooks.Recheck()
 	}
-	return r.state.tablesRestored()
+	return r.state.setLost(0, lost)
 }

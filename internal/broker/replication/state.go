@@ -56,10 +56,10 @@ type savedState struct {
 	DropsApplied int64 `json:"dropsApplied,omitempty"`
 
 	// Tables have had a file. LostTables have lost it, or their latest version, and have
-	// not been restored from a replica. LostAt has the revisions of the topics and groups that were left.
-	Tables     metadata.TableSet `json:"tables,omitempty"`
-	LostTables metadata.TableSet `json:"lostTables,omitempty"`
-	LostAt     [2]int64          `json:"lostAt,omitzero"`
+	// not been restored from a replica. Loaded has the revisions that remained after the loss.
+	Tables     metadata.TableSet  `json:"tables,omitempty"`
+	LostTables metadata.TableSet  `json:"lostTables,omitempty"`
+	Loaded     metadata.Revisions `json:"loadedRevisions,omitzero"`
 
 	Failover *ha.ReplicaState `json:"failover,omitempty"` // nil without failover
 	// Boot is the machine's boot ID. After a reboot, unsynced writes may be lost.
@@ -149,7 +149,7 @@ func (s *State) MarkPowerLost() error {
 
 // NoteTables compares the files of the tables with those that there were. The next save
 // records the result.
-func (s *State) NoteTables(saved, damaged metadata.TableSet, left [2]int64) {
+func (s *State) NoteTables(saved, damaged metadata.TableSet, loaded metadata.Revisions) {
 	next, intact := *s.saved.Load(), saved&^damaged
 	missing := next.Tables &^ intact &^ damaged
 	if next == (savedState{}) && intact|damaged == 0 && !s.newLog { // this state was lost with them
@@ -159,18 +159,19 @@ func (s *State) NoteTables(saved, damaged metadata.TableSet, left [2]int64) {
 		s.log.Warn("metadata files are missing: unless a slave has them, check the retention of topics, the consumer groups and their subscriptions")
 	}
 	if next.LostTables != 0 { // the files have had guesses since
-		left = [2]int64{min(left[0], next.LostAt[0]), min(left[1], next.LostAt[1])}
+		loaded.Topics, loaded.Groups = min(loaded.Topics, next.Loaded.Topics), min(loaded.Groups, next.Loaded.Groups)
 	}
-	next.LostTables, next.LostAt = next.LostTables|missing|damaged, left
+	next.LostTables, next.Loaded = next.LostTables|missing|damaged, loaded
 	s.topicsLost = intact&metadata.TopicTable == 0
 	s.saved.Store(&next)
 }
 
-func (s *State) tablesRestored() error {
+// setLost durably adds tables to the lost ones, and removes others.
+func (s *State) setLost(lost, restored metadata.TableSet) error {
 	return s.update(func(next *savedState) bool {
-		lost := next.LostTables
-		next.LostTables = 0
-		return lost != 0
+		old := next.LostTables
+		next.LostTables = (old | lost) &^ restored
+		return next.LostTables != old
 	})
 }
 
