@@ -140,7 +140,7 @@ func examplesOf() []example {
 			Topic: "T", BrokerName: "b", TableIndex: 1, Position: 2, MsgID: "K", TransactionID: "X", OffsetMsgID: "C0A8", Record: []byte("record"),
 		}, protocol.NoResponse{}),
 		exchange(protocol.ReadReplicaRequest{From: 1, Beginning: true, ProbeDisk: true, ProbeNameServers: true}, protocol.ReadReplicaResponse{
-			First: 1, End: 2, Confirmed: 3, LastEpoch: 4, Promised: 5, Epoch: 6, Beginning: []byte("{}"), Records: [][]byte{[]byte("a"), []byte("bc")},
+			First: 1, End: 2, Confirmed: 3, LastEpoch: 4, Promised: 5, LostTables: 7, Epoch: 6, Beginning: []byte("{}"), Records: [][]byte{[]byte("a"), []byte("bc")},
 			Pauses: []protocol.Period{{From: time.UnixMilli(5), To: time.UnixMilli(9)}, {From: time.UnixMilli(20), To: time.UnixMilli(30)}},
 		}),
 		exchange(protocol.ListScheduledRequest{Topic: "T", After: 1}, protocol.ListScheduledResponse{

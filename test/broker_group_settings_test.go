@@ -11,13 +11,14 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	groupsettings "github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // configureGroup writes settings of a group into the directory of a stopped broker.
 func configureGroup(t testing.TB, dir, name string, change func(*protocol.GroupConfig)) {
 	t.Helper()
-	s, err := groupsettings.OpenSettings(groupsettings.SettingsOptions{File: filepath.Join(dir, "broker-a-0", "config", "subscriptionGroup.json"), NoSync: true})
+	s, err := groupsettings.OpenSettings(statefile.Options{File: filepath.Join(dir, "broker-a-0", "config", "subscriptionGroup.json"), NoSync: true})
 	require.NoError(t, err)
 	c := protocol.DefaultGroupConfig(name)
 	change(&c)

@@ -124,7 +124,7 @@ func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 					sleepUntil(time.Now().Add(25 * time.Second))
 					inSync := slices.ContainsFunc(c.Broker("broker-a", 0).Status().Slaves, func(s pocketmq.SlaveStatus) bool { return s.InSync })
 					if !assert.Equal(t, !(tc.blocks && slave.changes), inSync) || !inSync {
-						assert.Regexp(t, "(topics|groups) of the master", fmt.Sprint(eventsOf[pocketmq.MasterLost](&events)))
+						assert.Contains(t, fmt.Sprint(eventsOf[pocketmq.MasterLost](&events)), "metadata of the master")
 						heal()
 						awaitGroup(t, c)
 					}

@@ -246,7 +246,7 @@ func TestAnElectedMasterDoesNotLogWhatItRecreatesOfALostTable(t *testing.T) {
 	}
 }
 
-const awaitsTables = "no messages are deleted while b/0 has lost metadata, which another replica must supply: start one"
+const awaitsTables = "no messages are deleted while b/0 has lost metadata, which another replica must supply: start them all"
 
 func TestAMasterThatLostItsTablesDeletesNothingUntilItsSlaveIsBack(t *testing.T) {
 	for _, slave := range []string{"returns", "is replaced"} {

@@ -43,9 +43,7 @@ type Journaled struct {
 
 // NewJournaled is New for a file with a journal. disk may be nil. Call Load first.
 func NewJournaled(path string, nosync bool, disk *vfs.FS) *Journaled {
-	j := &Journaled{MinSize: minJournaled, file: New(path, nosync)}
-	j.file.On(disk)
-	return j
+	return &Journaled{MinSize: minJournaled, file: Options{File: path, NoSync: nosync, Disk: disk}.Open()}
 }
 
 func (j *Journaled) copies() [2]string {

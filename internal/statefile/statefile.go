@@ -1,10 +1,12 @@
 package statefile
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 
@@ -43,6 +45,21 @@ type File struct {
 	disk    vfs.FS
 	main    mainState
 	damaged error // why the last Load used the backup
+}
+
+// Options says where and how a table is saved.
+type Options struct {
+	File   string       // "" = memory only
+	NoSync bool         // survive a process crash but not a power loss
+	Disk   *vfs.FS      // nil = the operating system
+	Logger *slog.Logger // nil = silent
+}
+
+// Open is New on o.Disk.
+func (o Options) Open() *File {
+	f := New(o.File, o.NoSync)
+	f.On(o.Disk)
+	return f
 }
 
 // New returns a state file without touching the disk. With nosync, saves survive a process
@@ -178,6 +195,18 @@ func (f *File) Load() (data []byte, found bool, err error) {
 	}
 	return nil, false, fmt.Errorf("%w: %s: %s; its backup %s: %s; put a good copy in place of the first, or move both away to start without this state",
 		ErrDamaged, f.path, reason(mainErr), f.backup(), reason(backupErr))
+}
+
+// LoadJSON is Load into v, which it leaves alone if nothing was ever saved. remedy ends the error for invalid content.
+func LoadJSON[T any](f *File, v *T, remedy string) error {
+	data, found, err := f.Load()
+	if err != nil || !found {
+		return err
+	}
+	if err := json.Unmarshal(data, v); err != nil {
+		return fmt.Errorf("%s: %w; %s", f.path, err, remedy)
+	}
+	return nil
 }
 
 // Damaged returns the reason why the last Load used the backup, or nil if it did not.

@@ -2,7 +2,6 @@ package statefile
 
 import (
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -11,17 +10,13 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/slowlock"
-	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // TableConfig configures a [Table].
 type TableConfig[V any] struct {
 	Format Format[V]
-	File   string       // "" = memory only
-	NoSync bool         // survive a process crash but not a power loss
-	Disk   *vfs.FS      // nil = the operating system
-	Logger *slog.Logger // nil = silent
+	Options
 
 	// Adopt validates a value from another broker and returns what to store. ok is false for one
 	// that this broker decides.

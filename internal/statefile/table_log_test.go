@@ -19,7 +19,7 @@ type setting struct {
 
 func openSettings(t *testing.T, file string) *Table[setting] {
 	adopt := func(s setting) (setting, bool, error) { return s, true, nil }
-	table, err := OpenTable(TableConfig[setting]{File: file, NoSync: true, Adopt: adopt, Format: Format[setting]{
+	table, err := OpenTable(TableConfig[setting]{Options: Options{File: file, NoSync: true}, Adopt: adopt, Format: Format[setting]{
 		Member: "settings", Name: func(s setting) string { return s.Name },
 		Decode: func(_ string, data []byte) (s setting, err error) {
 			err = json.Unmarshal(data, &s)

@@ -3,7 +3,6 @@ package delay
 import (
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -38,26 +36,15 @@ type contents struct {
 	Deleted map[string]map[int]int64 `json:"deletedTopics,omitempty"`
 }
 
-// OpenProgress loads a state file. With nosync, saves survive a process
-// crash but not a power loss. If the file is corrupt, it logs that and loads the backup,
-// so some messages are redelivered. If both are corrupt, the error is statefile.ErrDamaged
-// and names the files. disk and logger may be nil.
-func OpenProgress(file string, nosync bool, disk *vfs.FS, logger *slog.Logger) (*Progress, error) {
-	p := &Progress{file: statefile.New(file, nosync), offsets: make(map[int]int64), turn: slowlock.New()}
-	p.file.On(disk)
-	data, found, err := p.file.Load()
-	if err != nil {
+// OpenProgress loads a state file. If it is corrupt, it logs that and loads the backup, so some messages
+// are redelivered. If both are corrupt, the error is statefile.ErrDamaged and names the files.
+func OpenProgress(o statefile.Options) (*Progress, error) {
+	p, c := &Progress{file: o.Open(), turn: slowlock.New()}, contents{}
+	if err := statefile.LoadJSON(p.file, &c, "restore it from a copy, or move it away to redeliver the stored delayed messages"); err != nil {
 		return nil, fmt.Errorf("delay offsets: %w", err)
 	}
-	if err := p.file.Damaged(); err != nil && logger != nil {
-		logger.Warn("delay offsets restored from the backup: delayed messages delivered since are redelivered", "err", err)
-	}
-	if !found {
-		return p, nil
-	}
-	var c contents
-	if err := json.Unmarshal(data, &c); err != nil {
-		return nil, fmt.Errorf("delay offsets: %s: %w; restore it from a copy, or move it away to redeliver the stored delayed messages", file, err)
+	if err := p.file.Damaged(); err != nil && o.Logger != nil {
+		o.Logger.Warn("delay offsets restored from the backup: delayed messages delivered since are redelivered", "err", err)
 	}
 	p.version, p.offsets, p.deleted = c.DataVersion, levels(c.OffsetTable, -1), deletionsOf(c.Deleted)
 	return p, nil
@@ -238,10 +225,7 @@ func encode(v protocol.DataVersion, offsets map[int]int64, deleted deletions) []
 	}
 	out = fmt.Appendf(out, "%s}", strings.Join(entries, ","))
 	if len(deleted) > 0 {
-		text, err := json.Marshal(deleted.file())
-		if err != nil {
-			panic(fmt.Sprintf("delay offsets: encode %v: %v", deleted, err)) // names and numbers only
-		}
+		text, _ := json.Marshal(deleted.file()) // names and numbers
 		out = append(append(out, `,"deletedTopics":`...), text...)
 	}
 	return append(out, '}')

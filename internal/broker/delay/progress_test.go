@@ -10,12 +10,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 func openFile(t testing.TB, file string) *Progress {
 	t.Helper()
-	p, err := OpenProgress(file, true, nil, nil)
+	p, err := OpenProgress(statefile.Options{File: file, NoSync: true})
 	require.NoError(t, err)
 	return p
 }

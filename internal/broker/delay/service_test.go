@@ -299,7 +299,7 @@ func TestLargeMessagesAreReadInParts(t *testing.T) {
 
 func TestProgressIsSavedInRocketMQsFormat(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "delayOffset.json")
-	p, err := OpenProgress(file, true, nil, nil)
+	p, err := OpenProgress(statefile.Options{File: file, NoSync: true})
 	require.NoError(t, err)
 	now := time.UnixMilli(1700000000000)
 	require.NoError(t, p.Save(now, []int64{0, 0}, nil))
@@ -310,16 +310,16 @@ func TestProgressIsSavedInRocketMQsFormat(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, found)
 	assert.Equal(t, `{"dataVersion":{"counter":1,"stateVersion":0,"timestamp":1700000000000},"offsetTable":{"1":7,"3":3}}`, string(data))
-	p, err = OpenProgress(file, true, nil, nil)
+	p, err = OpenProgress(statefile.Options{File: file, NoSync: true})
 	require.NoError(t, err)
 	assert.Equal(t, []int64{7, 0, 3, 0}, []int64{p.Offset(0), p.Offset(1), p.Offset(2), p.Offset(3)})
 
 	require.NoError(t, statefile.New(file, true).Save([]byte(`{"offsetTable":{"x":1}}`)))
-	_, err = OpenProgress(file, true, nil, nil)
+	_, err = OpenProgress(statefile.Options{File: file, NoSync: true})
 	assert.ErrorContains(t, err, "move it away")
 	require.NoError(t, os.WriteFile(file, []byte("x"), 0o644))
 	require.NoError(t, os.WriteFile(file+".bak", []byte("x"), 0o644))
-	_, err = OpenProgress(file, true, nil, nil)
+	_, err = OpenProgress(statefile.Options{File: file, NoSync: true})
 	assert.ErrorIs(t, err, statefile.ErrDamaged)
 }
 
@@ -390,7 +390,7 @@ func TestALossOfPowerRepeatsDeliveriesAndLosesNone(t *testing.T) {
 func TestMessagesOfDeletedTopicsAreNotDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "delayOffset.json")
-		p, err := OpenProgress(file, true, nil, nil)
+		p, err := OpenProgress(statefile.Options{File: file, NoSync: true})
 		require.NoError(t, err)
 		f := newFakeLog(time.Second, 10*time.Second)
 		end := serve(t, f.open(t, p))
@@ -406,7 +406,7 @@ func TestMessagesOfDeletedTopicsAreNotDelivered(t *testing.T) {
 		synctest.Wait()
 		assert.Equal(t, []string{"U/0 kept", "T/0 new"}, f.got())
 		end()
-		p, err = OpenProgress(file, true, nil, nil)
+		p, err = OpenProgress(statefile.Options{File: file, NoSync: true})
 		require.NoError(t, err)
 		assert.Equal(t, int64(1), p.Deleted()["T"][1])
 		serve(t, f.open(t, p))

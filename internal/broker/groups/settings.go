@@ -3,7 +3,6 @@ package groups
 import (
 	"cmp"
 	"encoding/json"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -11,18 +10,9 @@ import (
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
-
-// SettingsOptions configures Settings.
-type SettingsOptions struct {
-	File   string       // state file; "" = memory only
-	NoSync bool         // survive a process crash but not a power loss
-	Disk   *vfs.FS      // nil = the operating system
-	Logger *slog.Logger // nil = silent
-}
 
 // Settings holds the consumer group configs of one broker. A group is created on first use. The
 // maps of a returned config are read-only. Safe for concurrent use.
@@ -58,9 +48,9 @@ func bootGroups() []string {
 
 // OpenSettings loads the settings and adds the boot groups. See statefile.OpenTable for a
 // corrupt file.
-func OpenSettings(o SettingsOptions) (*Settings, error) {
+func OpenSettings(o statefile.Options) (*Settings, error) {
 	cfg := statefile.TableConfig[protocol.GroupConfig]{
-		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger,
+		Format: format(), Options: o,
 		Adopt: func(c protocol.GroupConfig) (protocol.GroupConfig, bool, error) {
 			return cloneConfig(c), true, CheckConfig(c)
 		},

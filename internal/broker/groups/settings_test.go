@@ -22,7 +22,7 @@ var settingsTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 func openSettings(t *testing.T, file string) *Settings {
 	t.Helper()
-	s, err := OpenSettings(SettingsOptions{File: file, NoSync: true})
+	s, err := OpenSettings(statefile.Options{File: file, NoSync: true})
 	require.NoError(t, err)
 	return s
 }
@@ -149,12 +149,12 @@ func TestSettingsOfAnotherVersionAreRead(t *testing.T) {
 		`[]`,
 	} {
 		save(bad)
-		_, err := OpenSettings(SettingsOptions{File: file})
+		_, err := OpenSettings(statefile.Options{File: file})
 		assert.ErrorContains(t, err, "move it away", "%s", bad)
 	}
 	require.NoError(t, os.WriteFile(file, []byte("x"), 0o644))
 	require.NoError(t, os.Remove(file+".bak"))
-	_, err := OpenSettings(SettingsOptions{File: file})
+	_, err := OpenSettings(statefile.Options{File: file})
 	assert.ErrorIs(t, err, statefile.ErrDamaged)
 }
 
@@ -191,7 +191,7 @@ func TestTheFirstUseOfAGroupWaitsForNoSave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		now, disk := time.Now(), make(slowDisk)
 		faulty := vfs.Durable().On(disk)
-		o := SettingsOptions{File: filepath.Join(t.TempDir(), "groups.json"), NoSync: true, Disk: &faulty}
+		o := statefile.Options{File: filepath.Join(t.TempDir(), "groups.json"), NoSync: true, Disk: &faulty}
 		s, err := OpenSettings(o)
 		require.NoError(t, err)
 		put := func(name string) chan error {

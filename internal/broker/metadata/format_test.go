@@ -23,9 +23,9 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // fix the bytes of both.
 func TestBytesOfTopicAndGroupFilesStayTheSame(t *testing.T) {
 	now, dir := time.UnixMilli(1767323045000), t.TempDir()
-	topicTable, err := topics.Open(now, topics.Options{File: filepath.Join(dir, "topics.json"), NoSync: true, Cluster: "c", Broker: "b", AutoCreate: true})
+	topicTable, err := topics.Open(now, topics.Options{Options: statefile.Options{File: filepath.Join(dir, "topics.json"), NoSync: true}, Cluster: "c", Broker: "b", AutoCreate: true})
 	require.NoError(t, err)
-	groupTable, err := groups.OpenSettings(groups.SettingsOptions{File: filepath.Join(dir, "groups.json"), NoSync: true})
+	groupTable, err := groups.OpenSettings(statefile.Options{File: filepath.Join(dir, "groups.json"), NoSync: true})
 	require.NoError(t, err)
 	changed := func(changed bool, err error) {
 		t.Helper()

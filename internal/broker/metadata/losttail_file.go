@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -27,12 +28,8 @@ type savedReader struct {
 
 // loadLostTail resumes the checks of a former run. An unfinished grace begins again.
 func (m *Metadata) loadLostTail() error {
-	data, found, err := m.lostTailFile.Load()
-	if err != nil || !found {
-		return err
-	}
 	var saved savedLostTail
-	if err := json.Unmarshal(data, &saved); err != nil || saved.First <= 0 {
+	if err := statefile.LoadJSON(m.lostTailFile, &saved, "restore it from a copy"); err != nil || saved.First <= 0 {
 		return err
 	}
 	t := newLostTail(saved.First, saved.Epoch, time.Now().Add(reconnectGrace))

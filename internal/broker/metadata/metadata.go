@@ -63,24 +63,23 @@ type Tables struct {
 // OpenTables loads the tables from cfg.Dir.
 func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
 	if t.Topics, err = topics.Open(time.Now(), topics.Options{
-		File: cfg.file(TopicTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
-		Cluster: env.Cluster, Broker: env.Name, AutoCreate: cfg.AutoCreate,
+		Options: cfg.options(env, cfg.file(TopicTable)), Cluster: env.Cluster, Broker: env.Name, AutoCreate: cfg.AutoCreate,
 		DefaultQueues: cfg.DefaultQueues, Elsewhere: cfg.Elsewhere, NewIncarnation: newIncarnation,
 	}); err != nil {
 		return t, err
 	}
-	if t.Offsets, err = offsets.Open(offsets.Options{
-		File: cfg.file(OffsetTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
-	}); err != nil {
+	if t.Offsets, err = offsets.Open(cfg.options(env, cfg.file(OffsetTable))); err != nil {
 		return t, err
 	}
-	if t.Groups, err = groups.OpenSettings(groups.SettingsOptions{
-		File: cfg.file(GroupTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
-	}); err != nil {
+	if t.Groups, err = groups.OpenSettings(cfg.options(env, cfg.file(GroupTable))); err != nil {
 		return t, err
 	}
-	t.Delays, err = delay.OpenProgress(filepath.Join(cfg.Dir, delaysName), cfg.NoSync, cfg.FS, env.Log)
+	t.Delays, err = delay.OpenProgress(cfg.options(env, filepath.Join(cfg.Dir, delaysName)))
 	return t, err
+}
+
+func (cfg *Config) options(env node.Env, file string) statefile.Options {
+	return statefile.Options{File: file, NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log}
 }
 
 // Hooks notify the features of changes. They run synchronously. Only Append may block.
@@ -134,8 +133,7 @@ type Metadata struct {
 func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Registrar, hooks Hooks) *Metadata {
 	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, deleting: slowlock.New(), logging: slowlock.New()}
 	m.Machine.meta = m
-	m.lostTailFile, m.savingLostTail = statefile.New(filepath.Join(cfg.Dir, "lostTail.json"), cfg.NoSync), slowlock.New()
-	m.lostTailFile.On(cfg.FS)
+	m.lostTailFile, m.savingLostTail = cfg.options(env, filepath.Join(cfg.Dir, "lostTail.json")).Open(), slowlock.New()
 	if err := m.loadLostTail(); err != nil {
 		env.Log.Error("the record of a lost tail is unreadable: consumers that were offline since may skip messages", "err", err)
 	}

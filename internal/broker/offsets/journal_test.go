@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/statefile"
 )
 
 func TestALargeTableReopensAsItWasPersisted(t *testing.T) {
-	o := Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
+	o := statefile.Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
 	table, err := Open(o)
 	require.NoError(t, err)
 	name := func(i int) string { return fmt.Sprintf("%0100d", i) }
@@ -50,9 +52,9 @@ func TestALargeTableReopensAsItWasPersisted(t *testing.T) {
 func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 	name := func(i int) string { return fmt.Sprintf("%0100d", i) }
 	var tables [2]*Table
-	var files [2]Options
+	var files [2]statefile.Options
 	for i := range tables {
-		files[i] = Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
+		files[i] = statefile.Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
 		var err error
 		tables[i], err = Open(files[i])
 		require.NoError(t, err)
@@ -105,7 +107,7 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 }
 
 func TestSavingVisitsOnlyChangedKeys(t *testing.T) {
-	table, err := Open(Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true})
+	table, err := Open(statefile.Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true})
 	require.NoError(t, err)
 	for i := range 1000 {
 		table.Commit("g", fmt.Sprint("T", i), 0, 1)

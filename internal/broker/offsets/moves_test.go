@@ -40,7 +40,7 @@ func TestOldMovesAreForgottenAndCountForAll(t *testing.T) {
 }
 
 func TestDeletionsShareAFixedNumberOfEntries(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	require.NoError(t, table.decode([]byte(`{"movedTable":{"old@":{"-1":1}},"moved":1}`)), "an entry by name, as earlier versions write it")
 	for i := range 2000 {
 		table.Set("g", fmt.Sprint(i), 0, 1)
@@ -55,7 +55,7 @@ func TestDeletionsShareAFixedNumberOfEntries(t *testing.T) {
 }
 
 func TestMovesAndOwnOffsetsSurviveInTheFile(t *testing.T) {
-	o := Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
+	o := statefile.Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
 	table := open(t, o)
 	table.Lead(3)
 	table.Set("g", "t", 0, 60)
@@ -81,7 +81,7 @@ func TestMovesAndOwnOffsetsSurviveInTheFile(t *testing.T) {
 
 // A number that a slave has seen is not reused.
 func TestAnEpochNumbersItsMovesAboveThoseThatACrashHasLost(t *testing.T) {
-	o := Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
+	o := statefile.Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
 	table := open(t, o)
 	table.Lead(1)
 	table.Reset("g", "t", 0, 3)
@@ -91,7 +91,7 @@ func TestAnEpochNumbersItsMovesAboveThoseThatACrashHasLost(t *testing.T) {
 }
 
 func TestMovesThatOvertookASnapshotStay(t *testing.T) {
-	master, slave := open(t, Options{}), open(t, Options{})
+	master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 	master.Lead(1)
 	slave.Follow()
 	for _, topic := range []string{"kept", "reset", "deleted"} {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -34,7 +35,9 @@ func exchange(t *testing.T, master, slave *Table) {
 
 func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
 	dir := t.TempDir()
-	o := func(name string) Options { return Options{File: filepath.Join(dir, name), NoSync: true} }
+	o := func(name string) statefile.Options {
+		return statefile.Options{File: filepath.Join(dir, name), NoSync: true}
+	}
 	master, slave := open(t, o("master.json")), open(t, o("slave.json"))
 	slave.Follow()
 	master.Commit("g", "t", 0, 35)
@@ -83,7 +86,7 @@ func TestHA04_AResetAtTheMasterOverridesEarlierCommits(t *testing.T) {
 		"restart, started": func(m *Table) { m.Restart("g", "t", 0); m.Started("g", "t", 0); m.Commit("g", "t", 0, 60) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			master, slave := open(t, Options{}), open(t, Options{})
+			master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 			slave.Follow()
 			master.Commit("g", "t", 0, 40)
 			exchange(t, master, slave)
@@ -104,7 +107,7 @@ func TestHA04_AResetAtTheMasterOverridesEarlierCommits(t *testing.T) {
 }
 
 func TestAResetDeliveredByASlaveEndsAtTheMaster(t *testing.T) {
-	master, slave := open(t, Options{}), open(t, Options{})
+	master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 	slave.Follow()
 	master.Commit("g", "t", 0, 100)
 	master.Reset("g", "t", 0, 60)
@@ -134,7 +137,7 @@ func TestAResetDeliveredByASlaveEndsAtTheMaster(t *testing.T) {
 }
 
 func TestMergeTakesNothingBeyondTheLogAndNothingTwice(t *testing.T) {
-	master := open(t, Options{})
+	master := open(t, statefile.Options{})
 	own := []protocol.OwnOffset{
 		{GroupOffset: offset("g", "t", 0, 100)}, {GroupOffset: offset("g", "gone", 0, 100)},
 		{GroupOffset: offset("g", "t", -1, 1)}, {GroupOffset: offset("g", "t", 2, -1)},
@@ -160,7 +163,7 @@ func TestMergeTakesNothingBeyondTheLogAndNothingTwice(t *testing.T) {
 }
 
 func TestGivenKeepsLaterCommits(t *testing.T) {
-	slave := open(t, Options{})
+	slave := open(t, statefile.Options{})
 	slave.Follow()
 	for q := range 3 {
 		slave.Commit("g", "t", q, 10)
@@ -173,7 +176,7 @@ func TestGivenKeepsLaterCommits(t *testing.T) {
 }
 
 func TestHA03_PromotionClampsASlavesOwnOffsets(t *testing.T) {
-	master, slave := open(t, Options{}), open(t, Options{})
+	master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 	slave.Follow()
 	master.Commit("g", "t", 0, 100)
 	master.Reset("h", "t", 0, 100)
@@ -192,7 +195,7 @@ func TestHA03_PromotionClampsASlavesOwnOffsets(t *testing.T) {
 
 // A former master's unreplicated move must not look like a move of the new master.
 func TestMovesOfALaterStateAreLaterThanThoseThatWereLost(t *testing.T) {
-	former, next, third := open(t, Options{}), open(t, Options{}), open(t, Options{})
+	former, next, third := open(t, statefile.Options{}), open(t, statefile.Options{}), open(t, statefile.Options{})
 	former.Lead(1)
 	next.Follow()
 	third.Follow()
@@ -221,12 +224,12 @@ func TestMovesOfALaterStateAreLaterThanThoseThatWereLost(t *testing.T) {
 }
 
 func TestOwnOffsetsSurviveAMasterWithAnEmptyTable(t *testing.T) {
-	master, slave := open(t, Options{}), open(t, Options{})
+	master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 	slave.Follow()
 	master.Reset("x", "y", 0, 0)
 	exchange(t, master, slave)
 	slave.Commit("g", "t", 0, 100)
-	master = open(t, Options{})
+	master = open(t, statefile.Options{})
 	all := master.Export()
 	require.NoError(t, slave.Replace(all, nil, slave.Moves()))
 	master.Reset("g", "t", 0, 7)
@@ -235,7 +238,7 @@ func TestOwnOffsetsSurviveAMasterWithAnEmptyTable(t *testing.T) {
 }
 
 func TestCommitOfAKnownQueueAtASlaveDoesNotAllocate(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	table.Follow()
 	n := int64(0)
 	table.Commit("g", "t", 0, n)
@@ -243,7 +246,7 @@ func TestCommitOfAKnownQueueAtASlaveDoesNotAllocate(t *testing.T) {
 }
 
 func TestHA04_CommitsWhileTheTableIsReplacedAreNotLost(t *testing.T) {
-	master, slave := open(t, Options{}), open(t, Options{})
+	master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 	slave.Follow()
 	var wg sync.WaitGroup
 	for q := range 4 {
@@ -306,7 +309,7 @@ func TestHA04_RandomHistories(t *testing.T) {
 }
 
 func (p *pair) open(name string) *Table {
-	table, err := Open(Options{File: filepath.Join(p.dir, name), NoSync: true})
+	table, err := Open(statefile.Options{File: filepath.Join(p.dir, name), NoSync: true})
 	require.NoError(p, err)
 	return table
 }

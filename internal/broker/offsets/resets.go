@@ -65,18 +65,6 @@ func (t *Table) Advanced(f func(group, topic string, queue int)) {
 	}
 }
 
-// lowerReset is a compare-and-swap of a pending reset's offset.
-func (t *Table) lowerReset(at groupQueue, from, to int64) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if offset, waits := t.resets[at]; !waits || offset != from {
-		return false
-	}
-	t.resets[at] = to
-	t.changedLocked(at)
-	return true
-}
-
 // ResetWaits reports whether the queue has a pending reset. It takes no lock if the table
 // has none.
 func (t *Table) ResetWaits(group, topic string, queue int) bool {
@@ -165,9 +153,7 @@ func (t *Table) Drop(group, topic string, queue int) {
 
 // DeleteTopic removes a topic's offsets and pending resets.
 // Java: ConsumerOffsetManager.cleanOffsetByTopic.
-func (t *Table) DeleteTopic(topic string) {
-	t.delete(allOf("", topic))
-}
+func (t *Table) DeleteTopic(topic string) { t.delete(allOf("", topic)) }
 
 // DeleteGroup removes a group's offsets and pending resets.
 // Java: ConsumerOffsetManager.removeOffset.

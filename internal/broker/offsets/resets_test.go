@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/statefile"
 )
 
 func requireOffset(t *testing.T, table *Table, want int64, group, topic string, queue int) {
@@ -17,7 +19,7 @@ func requireOffset(t *testing.T, table *Table, want int64, group, topic string, 
 }
 
 func TestCP03_ResetHoldsUntilTheNextPullTakesIt(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	table.Commit("g", "t", 0, 100)
 	table.Reset("g", "t", 0, 60)
 	requireOffset(t, table, 60, "g", "t", 0)
@@ -44,7 +46,7 @@ func TestCP03_ResetHoldsUntilTheNextPullTakesIt(t *testing.T) {
 }
 
 func TestRestartClearsTheOffsetAndEndsAtAMembersQuery(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	table.Commit("g", "t", 0, 100)
 	for range 2 {
 		table.Restart("g", "t", 0)
@@ -63,7 +65,7 @@ func TestRestartClearsTheOffsetAndEndsAtAMembersQuery(t *testing.T) {
 }
 
 func TestDeletedTopicsAndGroupsLeaveNothing(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	for _, group := range []string{"g", "h"} {
 		for _, topic := range []string{"t", "u"} {
 			table.Commit(group, topic, 0, 5)
@@ -80,7 +82,7 @@ func TestDeletedTopicsAndGroupsLeaveNothing(t *testing.T) {
 }
 
 func TestResetsSurviveInTheFileAndAreClamped(t *testing.T) {
-	o := Options{File: filepath.Join(t.TempDir(), "offsets.json")}
+	o := statefile.Options{File: filepath.Join(t.TempDir(), "offsets.json")}
 	table := open(t, o)
 	table.Commit("g", "t", 0, 100)
 	table.Reset("g", "t", 0, 60)
@@ -115,7 +117,7 @@ func TestResetsSurviveInTheFileAndAreClamped(t *testing.T) {
 
 func TestNoCommitPassesAReset(t *testing.T) {
 	for range 200 {
-		table := open(t, Options{})
+		table := open(t, statefile.Options{})
 		table.Commit("g", "t", 0, 1)
 		var wg sync.WaitGroup
 		for i := range 4 {

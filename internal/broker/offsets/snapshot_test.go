@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
@@ -16,7 +17,7 @@ func TestACopyWithADigestBringsOnlyWhatDiffers(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			testenv.Record(t, seed)
 			rng := rand.New(rand.NewPCG(seed, 0))
-			master, slave := open(t, Options{}), open(t, Options{})
+			master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 			slave.Follow()
 			sync := func() (sent int) {
 				own := slave.Own()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -15,7 +14,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -23,14 +21,6 @@ import (
 type Key struct {
 	Topic string
 	Queue int
-}
-
-// Options configures a Table.
-type Options struct {
-	File   string       // state file
-	NoSync bool         // survive a process crash but not a power loss
-	Disk   *vfs.FS      // nil = the operating system
-	Logger *slog.Logger // nil = silent
 }
 
 // Table is the committed offsets of one broker. Safe for concurrent use.
@@ -87,7 +77,7 @@ type contents struct {
 // Open loads the table, which is empty if it was never persisted. If the file is corrupt,
 // it logs that and loads the backup, so some messages are redelivered. If both are
 // corrupt, the error is statefile.ErrDamaged and names the files.
-func Open(o Options) (*Table, error) {
+func Open(o statefile.Options) (*Table, error) {
 	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64),
 		restarted: make(map[groupQueue]struct{}), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: slowlock.New()}
 	t.file = statefile.NewJournaled(o.File, o.NoSync, o.Disk)
@@ -195,19 +185,15 @@ func (t *Table) put(at groupQueue, offset int64, store func(*Table, groupQueue, 
 func (t *Table) putKnown(at groupQueue, offset int64, store func(*Table, groupQueue, *cell, int64) bool) (done, taken bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if len(t.resets) > 0 {
-		if _, waits := t.resets[at]; waits {
-			return true, false
-		}
+	if _, waits := t.resets[at]; waits {
+		return true, false
 	}
 	cell := t.cells[at]
 	if cell == nil {
 		return false, false
 	}
-	if t.following {
-		if known, own := t.own[at]; !own || known != t.moves.count {
-			return false, false
-		}
+	if known, own := t.own[at]; t.following && (!own || known != t.moves.count) {
+		return false, false
 	}
 	return true, store(t, at, cell, offset)
 }
@@ -320,9 +306,14 @@ func (t *Table) Clamp(limit func(topic string, queue int) int64, except ...proto
 		}
 	}
 	for at, offset := range resets {
-		if end := max(limit(at.topic, at.queue), 0); offset > end && t.lowerReset(at, offset, end) {
+		end := max(limit(at.topic, at.queue), 0)
+		t.mu.Lock()
+		if offset > end && t.resets[at] == offset { // else it has ended, or was replaced
+			t.resets[at] = end
+			t.changedLocked(at)
 			n++
 		}
+		t.mu.Unlock()
 	}
 	return n
 }

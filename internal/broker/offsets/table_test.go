@@ -22,7 +22,7 @@ import (
 )
 
 // open gives the table a new file unless o names one.
-func open(t testing.TB, o Options) *Table {
+func open(t testing.TB, o statefile.Options) *Table {
 	t.Helper()
 	if o.File == "" {
 		o.File, o.NoSync = filepath.Join(t.TempDir(), "offsets.json"), true
@@ -42,7 +42,7 @@ func content(t *testing.T, path string) string {
 }
 
 func TestCommittedOffsetIsQueried(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	_, ok := table.Query("g", "orders", 0)
 	assert.False(t, ok)
 	table.Commit("g", "orders", 0, 0)
@@ -67,14 +67,14 @@ func TestCommittedOffsetIsQueried(t *testing.T) {
 }
 
 func TestNegativeCommitIsIgnored(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	table.Commit("g", "orders", 0, -1)
 	table.Commit("g", "orders", -1, 5)
 	assert.Empty(t, table.Group("g"))
 }
 
 func TestAdvanceOnlyGoesForward(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	for _, c := range []struct {
 		offset int64
 		taken  bool
@@ -100,27 +100,27 @@ func TestAdvanceOnlyGoesForward(t *testing.T) {
 }
 
 func TestMemoryOnlyTablePersistsNothing(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	table.Commit("g", "orders", 0, 1)
 	assert.NoError(t, table.Persist())
 }
 
 func TestPersistWritesTheReferencesShape(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config", "consumerOffset.json")
-	table := open(t, Options{File: path, NoSync: true})
+	table := open(t, statefile.Options{File: path, NoSync: true})
 	table.Commit("g", "orders", 10, 5)
 	table.Commit("g", "orders", 2, 12)
 	table.Commit("g", "%RETRY%g", 0, 1)
 	require.NoError(t, table.Persist())
 	assert.Equal(t, "{\"offsetTable\":{\n\"%RETRY%g@g\":{\"0\":1},\n\"orders@g\":{\"2\":12,\"10\":5}\n}}", content(t, path))
 
-	again := open(t, Options{File: path, NoSync: true})
+	again := open(t, statefile.Options{File: path, NoSync: true})
 	assert.Equal(t, table.Group("g"), again.Group("g"))
 }
 
 func TestEmptyTableIsWrittenOnlyWhenChanged(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "consumerOffset.json")
-	table := open(t, Options{File: path, NoSync: true})
+	table := open(t, statefile.Options{File: path, NoSync: true})
 	require.NoError(t, table.Persist())
 	assert.NoFileExists(t, path)
 	assert.True(t, json.Valid(encode(table.snapshot())))
@@ -128,14 +128,14 @@ func TestEmptyTableIsWrittenOnlyWhenChanged(t *testing.T) {
 
 func TestPersistWritesOnlyWhenDirty(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "consumerOffset.json")
-	table := open(t, Options{File: path, NoSync: true})
+	table := open(t, statefile.Options{File: path, NoSync: true})
 	table.Commit("g", "orders", 0, 1)
 	require.NoError(t, table.Persist())
 	require.NoError(t, os.Remove(path))
 	table.Commit("g", "orders", 0, 1) // the same
 	require.NoError(t, table.Persist())
 	assert.NoFileExists(t, path)
-	again := open(t, Options{File: path, NoSync: true})
+	again := open(t, statefile.Options{File: path, NoSync: true})
 	require.NoError(t, again.Persist(), "reading makes nothing dirty")
 	assert.NoFileExists(t, path)
 	table.Commit("g", "orders", 0, 2)
@@ -146,7 +146,7 @@ func TestPersistWritesOnlyWhenDirty(t *testing.T) {
 func TestFailedPersistIsTriedAgain(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "consumerOffset.json")
-	table := open(t, Options{File: path, NoSync: true})
+	table := open(t, statefile.Options{File: path, NoSync: true})
 	table.Commit("g", "orders", 0, 1)
 	inTheWay := path + ".tmp"
 	require.NoError(t, os.MkdirAll(filepath.Join(inTheWay, "x"), 0o755))
@@ -160,7 +160,7 @@ func TestFailedPersistIsTriedAgain(t *testing.T) {
 
 func TestClampLowersOnlyOffsetsBeyondTheEnd(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "consumerOffset.json")
-	table := open(t, Options{File: path, NoSync: true})
+	table := open(t, statefile.Options{File: path, NoSync: true})
 	table.Commit("g", "orders", 0, 100)
 	table.Commit("h", "orders", 0, 95)
 	table.Commit("g", "orders", 1, 90)
@@ -177,7 +177,7 @@ func TestClampLowersOnlyOffsetsBeyondTheEnd(t *testing.T) {
 	assert.Equal(t, map[Key]int64{{"orders", 0}: 90, {"orders", 1}: 90, {"gone", 0}: 0}, table.Group("g"))
 	assert.Equal(t, map[Key]int64{{"orders", 0}: 90}, table.Group("h"))
 	require.NoError(t, table.Persist())
-	assert.Equal(t, table.Group("g"), open(t, Options{File: path}).Group("g"))
+	assert.Equal(t, table.Group("g"), open(t, statefile.Options{File: path}).Group("g"))
 	assert.Zero(t, table.Clamp(func(string, int) int64 { return 1 << 40 }))
 }
 
@@ -191,7 +191,7 @@ func TestST07_OffsetsSurviveDamagedFiles(t *testing.T) {
 	}
 	persisted := func(t *testing.T) string {
 		path := filepath.Join(t.TempDir(), "consumerOffset.json")
-		table := open(t, Options{File: path, NoSync: true})
+		table := open(t, statefile.Options{File: path, NoSync: true})
 		for i := range 100 {
 			table.Commit(fmt.Sprintf("group-%d", i), "orders", 0, int64(i))
 		}
@@ -206,19 +206,19 @@ func TestST07_OffsetsSurviveDamagedFiles(t *testing.T) {
 			path := persisted(t)
 			hurt(t, path, damage)
 			var log bytes.Buffer
-			table := open(t, Options{File: path, NoSync: true, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			table := open(t, statefile.Options{File: path, NoSync: true, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 			got, ok := table.Query("g", "orders", 0)
 			assert.True(t, ok)
 			assert.EqualValues(t, 11, got, "the last but one persisted")
 			assert.Contains(t, log.String(), "restored from the backup")
 			assert.Contains(t, log.String(), "consumerOffset.json")
-			open(t, Options{File: path, NoSync: true}) // silent without a logger
+			open(t, statefile.Options{File: path, NoSync: true}) // silent without a logger
 		})
 		t.Run("both "+name, func(t *testing.T) {
 			path := persisted(t)
 			hurt(t, path, damage)
 			hurt(t, path+".bak", damage)
-			_, err := Open(Options{File: path})
+			_, err := Open(statefile.Options{File: path})
 			require.ErrorIs(t, err, statefile.ErrDamaged)
 			assert.ErrorContains(t, err, path)
 			assert.ErrorContains(t, err, "move both away")
@@ -226,7 +226,7 @@ func TestST07_OffsetsSurviveDamagedFiles(t *testing.T) {
 	}
 	t.Run("one group after a hundred", func(t *testing.T) {
 		path := persisted(t)
-		fewer := open(t, Options{})
+		fewer := open(t, statefile.Options{})
 		fewer.Commit("g", "orders", 0, 13)
 		require.NoError(t, statefile.New(path, true).Save(encode(fewer.snapshot())))
 		assert.JSONEq(t, `{"offsetTable":{"orders@g":{"0":13}}}`, content(t, path), "no leftover of the longer version")
@@ -237,7 +237,7 @@ func TestForeignContentIsAnErrorThatNamesTheFile(t *testing.T) {
 	for _, text := range []string{"[]", `{"offsetTable":{"nogroup":{"0":1}}}`, `{"offsetTable":{"t@g":{"x":1}}}`, "not json"} {
 		path := filepath.Join(t.TempDir(), "consumerOffset.json")
 		require.NoError(t, statefile.New(path, true).Save([]byte(text)))
-		_, err := Open(Options{File: path})
+		_, err := Open(statefile.Options{File: path})
 		require.Error(t, err, text)
 		assert.ErrorContains(t, err, path)
 	}
@@ -247,7 +247,7 @@ func TestRandomTablesRoundTrip(t *testing.T) {
 	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	path := filepath.Join(t.TempDir(), "consumerOffset.json")
-	table, model := open(t, Options{File: path, NoSync: true}), make(map[string]map[Key]int64)
+	table, model := open(t, statefile.Options{File: path, NoSync: true}), make(map[string]map[Key]int64)
 	for round := range 30 {
 		for range rng.IntN(40) {
 			group, k, offset := fmt.Sprintf("g-%d%%|", rng.IntN(4)), Key{fmt.Sprintf("t_%d", rng.IntN(5)), rng.IntN(12)}, rng.Int64N(1<<40)
@@ -270,7 +270,7 @@ func TestRandomTablesRoundTrip(t *testing.T) {
 			assert.Equal(t, n, table.Clamp(func(string, int) int64 { return 1 << 39 }))
 		}
 		require.NoError(t, table.Persist())
-		table = open(t, Options{File: path, NoSync: true})
+		table = open(t, statefile.Options{File: path, NoSync: true})
 		for group := range maps.Keys(model) {
 			require.Equal(t, model[group], table.Group(group))
 		}
@@ -279,7 +279,7 @@ func TestRandomTablesRoundTrip(t *testing.T) {
 
 func TestConcurrentCommitsAndPersists(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "consumerOffset.json")
-	table := open(t, Options{File: path, NoSync: true})
+	table := open(t, statefile.Options{File: path, NoSync: true})
 	var wg sync.WaitGroup
 	for g := range 4 {
 		wg.Go(func() {
@@ -297,7 +297,7 @@ func TestConcurrentCommitsAndPersists(t *testing.T) {
 	}
 	wg.Wait()
 	require.NoError(t, table.Persist())
-	again := open(t, Options{File: path, NoSync: true})
+	again := open(t, statefile.Options{File: path, NoSync: true})
 	for g := range 4 {
 		want := map[Key]int64{{"orders", 0}: 495, {"orders", 1}: 496, {"orders", 2}: 497, {"orders", 3}: 498, {"orders", 4}: 499}
 		assert.Equal(t, want, again.Group(fmt.Sprintf("g%d", g)))
@@ -305,7 +305,7 @@ func TestConcurrentCommitsAndPersists(t *testing.T) {
 }
 
 func TestCommitOfAKnownQueueDoesNotAllocate(t *testing.T) {
-	table := open(t, Options{})
+	table := open(t, statefile.Options{})
 	table.Commit("g", "orders", 0, 0)
 	offset := int64(0)
 	assert.Zero(t, testing.AllocsPerRun(100, func() { offset++; table.Commit("g", "orders", 0, offset) }))
@@ -316,7 +316,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"offsetTable":{"orders@g":{"0":12}}}`))
 	f.Add([]byte(`{"offsetTable":{"@":{"-1":-1}}}`))
 	f.Add([]byte(`{"offsetTable":{"t@g":{"0":60}},"resetOffsetTable":{"t@g":{"0":60}},"movedTable":{"t@g":{"0":2},"t@":{"-1":1}},"moved":3,"movedBefore":1,"ownTable":{"t@g":{"0":2}},"stateVersion":4}`))
-	unsaved := Options{File: filepath.Join(f.TempDir(), "offsets.json")}
+	unsaved := statefile.Options{File: filepath.Join(f.TempDir(), "offsets.json")}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		table := open(t, unsaved)
 		if table.decode(data) != nil {
@@ -338,7 +338,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 func BenchmarkCommit(b *testing.B) {
-	table := open(b, Options{})
+	table := open(b, statefile.Options{})
 	for g := range 100 {
 		for q := range 100 {
 			table.Commit(fmt.Sprintf("group-%d", g), "orders", q, 0)
@@ -353,7 +353,7 @@ func BenchmarkCommit(b *testing.B) {
 }
 
 func BenchmarkPersistEncode(b *testing.B) {
-	table := open(b, Options{})
+	table := open(b, statefile.Options{})
 	for g := range 100 {
 		for q := range 100 {
 			table.Commit(fmt.Sprintf("group-%d", g), "orders", q, int64(q))
@@ -363,4 +363,28 @@ func BenchmarkPersistEncode(b *testing.B) {
 	for b.Loop() {
 		encode(table.snapshot())
 	}
+}
+
+func TestAFailedBackupOfAMoveIsRepeated(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "consumerOffset.json")
+	table := open(t, statefile.Options{File: path, NoSync: true})
+	inTheWay := path + ".bak.tmp"
+	require.NoError(t, os.MkdirAll(filepath.Join(inTheWay, "x"), 0o755))
+	table.Set("g", "orders", 0, 2)
+	require.NoError(t, table.Persist())
+	require.NoFileExists(t, path+".bak")
+
+	require.NoError(t, os.RemoveAll(inTheWay))
+	require.NoError(t, table.Persist())
+	require.NoError(t, os.Remove(path))
+	requireOffset(t, open(t, statefile.Options{File: path, NoSync: true}), 2, "g", "orders", 0)
+}
+
+func TestClampSparesTheGivenOwnOffsets(t *testing.T) {
+	table := open(t, statefile.Options{File: filepath.Join(t.TempDir(), "consumerOffset.json"), NoSync: true})
+	table.Commit("copied", "orders", 0, 9)
+	table.Follow()
+	table.Commit("own", "orders", 0, 9)
+	assert.Equal(t, 1, table.Clamp(func(string, int) int64 { return 3 }, table.Own()...))
+	assert.Equal(t, map[string]int64{"copied": 3, "own": 9}, table.OfQueue("orders", 0))
 }

@@ -213,7 +213,7 @@ func (r *Replica) AwaitsTables(tables metadata.TableSet) error {
 		return nil
 	}
 	return protocol.Errorf(protocol.ServiceNotAvailable,
-		"%s has lost metadata, which the other replicas must supply: start them, each with an empty directory if its own is lost", r.env.Node())
+		"%s has lost metadata, which another replica must supply: start them all, each with an empty directory if its own is lost", r.env.Node())
 }
 
 // RestoreTables fetches the tables that a master has lost. It precedes each export of a table, with which a

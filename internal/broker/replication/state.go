@@ -81,8 +81,7 @@ func (s *savedState) tracksRuns() bool { return s.Failover != nil || s.Static }
 func LoadState(dir string, noSync bool, disk *vfs.FS, log *slog.Logger) (*State, error) {
 	_, err := os.Stat(filepath.Join(dir, "commitlog"))
 	path := filepath.Join(dir, "config", stateName)
-	s := &State{file: statefile.New(path, noSync), log: log, newLog: os.IsNotExist(err), turn: slowlock.New()}
-	s.file.On(disk)
+	s := &State{file: statefile.Options{File: path, NoSync: noSync, Disk: disk}.Open(), log: log, newLog: os.IsNotExist(err), turn: slowlock.New()}
 	saved, err := s.load()
 	if err != nil {
 		return nil, err
@@ -99,15 +98,9 @@ func LoadState(dir string, noSync bool, disk *vfs.FS, log *slog.Logger) (*State,
 }
 
 func (s *State) load() (*savedState, error) {
-	data, found, err := s.file.Load()
-	if err != nil {
-		return nil, fmt.Errorf("replication: %w", err)
-	}
 	saved := new(savedState)
-	if found {
-		if err := json.Unmarshal(data, saved); err != nil {
-			return nil, fmt.Errorf("replication: %s: %w; restore it from a copy", s.file.Path(), err)
-		}
+	if err := statefile.LoadJSON(s.file, saved, "restore it from a copy"); err != nil {
+		return nil, fmt.Errorf("replication: %w", err)
 	}
 	return saved, nil
 }

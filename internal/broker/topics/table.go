@@ -12,7 +12,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -26,14 +25,11 @@ const readWrite = protocol.PermRead | protocol.PermWrite
 
 // Options configures a Table.
 type Options struct {
-	File          string  // state file; "" = memory only
-	NoSync        bool    // survive a process crash but not a power loss
-	Disk          *vfs.FS // nil = the operating system
-	Cluster       string  // also the name of a topic
-	Broker        string  // the broker group's name; also the name of a topic
-	AutoCreate    bool    // a send may create its topic
-	DefaultQueues int     // queues of the template; 0 = 8
-	Logger        *slog.Logger
+	statefile.Options
+	Cluster       string // also the name of a topic
+	Broker        string // the broker group's name; also the name of a topic
+	AutoCreate    bool   // a send may create its topic
+	DefaultQueues int    // queues of the template; 0 = 8
 
 	// Elsewhere, if not nil, returns what other broker groups know of topics.
 	// It is called without a lock before a request creates topics here, and may block.
@@ -82,9 +78,7 @@ func Open(now time.Time, o Options) (_ *Table, err error) {
 	}
 	t := &Table{o: o}
 	t.boot = t.bootTopics()
-	cfg := statefile.TableConfig[protocol.TopicConfig]{
-		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger, Adopt: t.adopt, Permanent: t.isBootTopic,
-	}
+	cfg := statefile.TableConfig[protocol.TopicConfig]{Format: format(), Options: o.Options, Adopt: t.adopt, Permanent: t.isBootTopic}
 	t.stored, err = statefile.OpenTable(cfg, func(tx *tx) {
 		if !o.AutoCreate { // Differs: RocketMQ keeps a template once it is saved.
 			tx.Delete(message.AutoCreateTopic)

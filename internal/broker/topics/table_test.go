@@ -28,7 +28,7 @@ var t0 = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 func open(t *testing.T, change ...func(*Options)) *Table {
 	t.Helper()
-	o := Options{NoSync: true, Cluster: "c", Broker: "broker-a", AutoCreate: true}
+	o := Options{Options: statefile.Options{NoSync: true}, Cluster: "c", Broker: "broker-a", AutoCreate: true}
 	for _, f := range change {
 		f(&o)
 	}
@@ -350,7 +350,7 @@ func TestBootTopicsFollowTheOptionsNotTheFile(t *testing.T) {
 	_, _, err = off.AutoCreate(t0, "ordrs", "TBW102", 4)
 	requireCode(t, protocol.TopicNotExist, err)
 
-	more, err := Open(t0.Add(time.Second), Options{File: path, NoSync: true, Cluster: "c", Broker: "broker-a", AutoCreate: true, DefaultQueues: 12})
+	more, err := Open(t0.Add(time.Second), Options{Options: statefile.Options{File: path, NoSync: true}, Cluster: "c", Broker: "broker-a", AutoCreate: true, DefaultQueues: 12})
 	require.NoError(t, err)
 	template, _ := more.Get("TBW102")
 	assert.Equal(t, 12, template.ReadQueues)
@@ -433,7 +433,7 @@ func TestST07_TopicsSurviveDamagedFiles(t *testing.T) {
 			assert.Contains(t, log.String(), "topics.json")
 
 			hurt(t, path+".bak", damage)
-			_, err := Open(t0, Options{File: path})
+			_, err := Open(t0, Options{Options: statefile.Options{File: path}})
 			require.ErrorIs(t, err, statefile.ErrDamaged)
 			assert.ErrorContains(t, err, path)
 			assert.ErrorContains(t, err, "move both away")
@@ -445,7 +445,7 @@ func TestForeignContentIsAnErrorThatNamesTheFile(t *testing.T) {
 	for _, text := range []string{"[]", "no json", `{"topicConfigTable":{"a":{"topicName":"b"}}}`, `{"topicConfigTable":{"a b":{"topicName":"a b"}}}`} {
 		path := filepath.Join(t.TempDir(), "topics.json")
 		require.NoError(t, statefile.New(path, true).Save([]byte(text)))
-		_, err := Open(t0, Options{File: path})
+		_, err := Open(t0, Options{Options: statefile.Options{File: path}})
 		assert.ErrorContains(t, err, path, text)
 	}
 }
@@ -541,7 +541,7 @@ func TestGetDoesNotAllocate(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"dataVersion":{"counter":1},"topicConfigTable":{"orders":{"topicName":"orders","perm":6}}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		o := Options{File: filepath.Join(t.TempDir(), "topics.json"), NoSync: true}
+		o := Options{Options: statefile.Options{File: filepath.Join(t.TempDir(), "topics.json"), NoSync: true}}
 		require.NoError(t, statefile.New(o.File, true).Save(data))
 		table, err := Open(t0, o)
 		if err != nil {
@@ -575,7 +575,7 @@ func BenchmarkGet(b *testing.B) {
 
 // One topic more among ten thousand.
 func BenchmarkPut(b *testing.B) {
-	table, err := Open(t0, Options{File: filepath.Join(b.TempDir(), "topics.json"), NoSync: true})
+	table, err := Open(t0, Options{Options: statefile.Options{File: filepath.Join(b.TempDir(), "topics.json"), NoSync: true}})
 	require.NoError(b, err)
 	var configs []protocol.TopicConfig
 	for i := range 10_000 {
