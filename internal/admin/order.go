@@ -73,7 +73,8 @@ func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers 
 		}
 		c = parseOrderConf(old).without(scope)
 		absent, err := a.client.AbsentBrokers(ctx, topic)
-		if err != nil && len(stopped) > 0 && !errors.Is(err, protocol.ErrNotSupported) && !errors.Is(err, protocol.ErrAccessDenied) { // RocketMQ's name servers cannot tell
+		cannotTell := errors.Is(err, protocol.ErrNotSupported) || errors.Is(err, protocol.ErrAccessDenied) // as in PossiblyAbsent
+		if err != nil && len(stopped) > 0 && !cannotTell {
 			return err
 		}
 		for _, name := range namesOf(stopped, among(brokers)) {
