@@ -72,7 +72,7 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 	if q.CleanOffsets {
 		what.Group = q.Group
 	}
-	if err := h.Meta.Delete(what, func() error { return h.removeGroup(ctx, q) }, h.replicate(ctx)); err != nil {
+	if err := h.Meta.Delete(ctx, what, func() error { return h.removeGroup(ctx, q) }, h.Replica.ReplicateChanges); err != nil {
 		return nil, err
 	}
 	return &protocol.DeleteGroupResponse{}, nil

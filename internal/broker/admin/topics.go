@@ -80,7 +80,7 @@ func (h *Handlers) deleteTopic(ctx context.Context, _ *node.Session, q *protocol
 	if delays == nil {
 		return nil, protocol.Errorf(protocol.ServiceNotAvailable, "%s is starting", h.Env.Name)
 	}
-	err := h.Meta.Delete(metadata.Deletion{Topic: q.Topic}, func() error { return h.removeTopic(delays, q.Topic) }, h.replicate(ctx))
+	err := h.Meta.Delete(ctx, metadata.Deletion{Topic: q.Topic}, func() error { return h.removeTopic(delays, q.Topic) }, h.Replica.ReplicateChanges)
 	h.Meta.RegisterChanges() // afterwards no registration with the topic is in flight
 	if err != nil {
 		return nil, err
@@ -109,11 +109,6 @@ func (h *Handlers) removeTopic(delays *delay.Service, topic string) error {
 		h.Env.Log.Info("topic deleted", "topic", topic)
 	}
 	return errors.Join(renewErr, h.Meta.SaveOffsets(node.Everything))
-}
-
-// replicate returns the end of a deletion. Until it returns, no slave can read a snapshot.
-func (h *Handlers) replicate(ctx context.Context) func() error {
-	return func() error { return h.Replica.ReplicateChanges(ctx) }
 }
 
 // restartConsumers keeps running consumers from using their old offsets in a new topic of

@@ -35,8 +35,8 @@ func (m *Metadata) logSynced(begun, finished Deletion) error {
 	return m.storage.WriteError(m.storage.Store().Sync(m.env.Tasks.Context()))
 }
 
-// Delete runs the steps of a deletion, and then replicate. Deletions do not overlap.
-func (m *Metadata) Delete(what Deletion, steps, replicate func() error) error {
+// Delete runs the steps of a deletion, and then replicate. Until it returns, no other begins and no snapshot is taken.
+func (m *Metadata) Delete(ctx context.Context, what Deletion, steps func() error, replicate func(context.Context) error) error {
 	m.deleting.Lock()
 	defer m.deleting.Unlock()
 	if m.hasConfig(what) {
@@ -48,7 +48,7 @@ func (m *Metadata) Delete(what Deletion, steps, replicate func() error) error {
 		return err
 	}
 	_ = m.logSynced(Deletion{}, what) // the next master then repeats the steps
-	return replicate()
+	return replicate(ctx)
 }
 
 // BetweenDeletions runs f while no deletion is in progress. A slave must not copy the removal of

@@ -58,21 +58,21 @@ func (m *Metadata) Files() (saved, damaged TableSet, _ Revisions) {
 	return saved, damaged, m.revisions()
 }
 
-// Restore merges a slave's copies of tables that this master has lost. Entries that only
+// Restore merges a slave's copy of one table that this master has lost. Entries that only
 // the master has stay, and so do the changes in its log that the slave lacks. slave describes it before the copy was taken.
 // loaded is what Files returned after the loss.
 func (m *Metadata) Restore(lost TableSet, loaded Revisions, s snapshot.Snapshot, slave *protocol.ReadReplicaResponse) error {
 	if lost&TableSet(slave.LostTables) != 0 {
 		s.Position = 0 // their age is unknown
 	}
-	errs, st := [3]error{}, m.storage.Store()
+	st := m.storage.Store()
 	stale := s.Position < st.Positions().Min-1
 	if stale {
 		m.env.Log.Warn("the slave's copy is older than the log, so later changes may be lost: " +
 			"check the retention of topics, the consumer groups, their subscriptions and offsets")
 	}
-	newerTopics, newerGroups := m.changedSince(s)
-	if lost&TopicTable != 0 && !(stale && s.Topics.Revision < loaded.Topics) {
+	switch newerTopics, newerGroups := m.changedSince(s); {
+	case lost == TopicTable && !(stale && s.Topics.Revision < loaded.Topics):
 		configs := slices.DeleteFunc(s.Topics.Values, func(c protocol.TopicConfig) bool { return slices.Contains(newerTopics, c.Name) })
 		for i, c := range configs {
 			if own, ok := m.Topics.Get(c.Name); ok { // it may hold messages in more queues by now
@@ -81,18 +81,16 @@ func (m *Metadata) Restore(lost TableSet, loaded Revisions, s snapshot.Snapshot,
 		}
 		changed, err := m.Topics.Edit(time.Now(), configs)
 		m.notify(applied{topics: changed.Put})
-		errs[0] = errors.Join(err, m.CreateConfiguredTopics())
-	}
-	if lost&GroupTable != 0 && !(stale && s.Groups.Revision < loaded.Groups) {
+		return errors.Join(err, m.CreateConfiguredTopics())
+	case lost == GroupTable && !(stale && s.Groups.Revision < loaded.Groups):
 		configs := slices.DeleteFunc(s.Groups.Values, func(c protocol.GroupConfig) bool { return slices.Contains(newerGroups, c.Name) })
 		for i, c := range configs {
 			configs[i].Records = m.Records(c.Name).Merge(c.Records...)
 		}
 		changed, err := m.Groups.Edit(time.Now(), configs)
 		m.notify(applied{groups: changed.Put})
-		errs[1] = err
-	}
-	if lost&OffsetTable != 0 {
+		return err
+	case lost == OffsetTable:
 		waits := make(map[protocol.GroupOffset]bool) // a merge would end these resets
 		for _, r := range s.Offsets.Resets {
 			r.Offset = 0
@@ -108,9 +106,9 @@ func (m *Metadata) Restore(lost TableSet, loaded Revisions, s snapshot.Snapshot,
 				own = append(own, protocol.OwnOffset{GroupOffset: o, Moved: s.Offsets.Moved})
 			}
 		}
-		errs[2] = m.MergeOffsets(own, slave.LastEpoch)
+		return m.MergeOffsets(own, slave.LastEpoch)
 	}
-	return errors.Join(errs[:]...)
+	return nil
 }
 
 // changedSince returns the names of the topics and groups that the log has changed after a snapshot.

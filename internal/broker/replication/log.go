@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -129,15 +130,13 @@ func (l replicaLog) Cut(ctx context.Context, last int64) error {
 
 func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) error {
 	var b *store.Beginning
-	var queues []store.QueueStart
 	if len(state) > 0 {
 		b = new(store.Beginning)
 		if err := json.Unmarshal(state, b); err != nil || b.Position != position {
 			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, truncate.Name(string(state)), store.ErrDamaged)
 		}
-		queues = b.Queues
 	}
-	if err := l.fitTables(ctx, queues); err != nil {
+	if err := l.fitTables(ctx, cmp.Or(b, new(store.Beginning)).Queues); err != nil {
 		return err
 	}
 	defer l.forgetLostRecords() // the log may now end before the confirmed position

@@ -28,12 +28,12 @@ func (r *Replica) OnSynced(position int64) {
 
 // startStaticMaster begins the master role in a group without failover.
 func (r *Replica) startStaticMaster(ctx context.Context) error {
-	empty, lost := r.storage.Written() == 0 && r.lastEpoch() == 0, r.state.saved.Load().LostTables
-	if (empty || r.state.fromBackup || lost != 0) && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
-		r.cfg.SlaveHasLog, r.state.newLog = true, empty // also if an earlier start got no log from its slaves
+	empty, saved := r.storage.Written() == 0 && r.lastEpoch() == 0, r.state.saved.Load()
+	if saved.Restoring || (empty || r.state.fromBackup || saved.LostTables != 0) && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
+		r.cfg.SlaveHasLog, r.state.newLog = true, empty || saved.Restoring // also if an earlier start got no log from its slaves
 	}
 	r.noTableSource.Store(!r.cfg.SlaveHasLog)
-	interrupted := r.meta.Interrupted(lost) // before the config creates their topics again
+	interrupted := r.meta.Interrupted(saved.LostTables) // before the config creates their topics again
 	if r.state.topicsLost && !r.state.newLog {
 		if err := r.meta.InferTopicsAfter(0); err != nil {
 			r.env.Log.Error("topics were not restored from their messages: create them again", "err", err)

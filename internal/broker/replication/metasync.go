@@ -90,7 +90,6 @@ func (r *Replica) fitTables(ctx context.Context, queues []store.QueueStart) (err
 		defer link.close()
 		err = r.syncOnce(ctx, &link, true, true)
 	} else {
-		defer node.Signal(r.syncNow)
 		err = r.store().WithReserve(func() error { return r.state.setLost(metadata.AllTables, 0) })
 	}
 	if err != nil {

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,11 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 	if p.log.Promised == 0 {
 		return false, nil // it has never followed a master
 	}
+	if (r.state.newLog || r.state.fromBackup) && !r.runBegun { // a part of the log must not pass for the whole at the next start
+		if err := r.state.update(func(next *savedState) bool { next.Restoring = true; return true }); err != nil {
+			return false, err
+		}
+	}
 	for _, p := range peers { // the next epoch must exceed theirs
 		if promises := (localEpochs{r.state}); p.log.Promised > promises.Highest() {
 			if err := promises.Promise(ctx, p.log.Promised); err != nil {
@@ -67,10 +73,12 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 		switch extended, err := r.copyLog(ctx, p, end); {
 		case err != nil:
 			return false, fmt.Errorf("restore the log from the slave at %s: %w", p.addr, err)
+		case !extended && r.logLost():
+			return false, fmt.Errorf("%w; the log at %s does not continue its own: to keep that log, empty the master's directory", errAwaitsLog, p.addr)
 		case !extended:
 			return false, nil
-		case r.state.tailLost: // the tables are intact, but the offsets were lowered
-			tables |= metadata.OffsetTable
+		case r.state.tailLost && !r.state.newLog: // the tables are intact, but the offsets were lowered
+			tables |= metadata.OffsetTable &^ metadata.TableSet(p.log.LostTables)
 		default:
 			tables = metadata.AllTables
 		}
@@ -204,7 +212,7 @@ func (r *Replica) copyLog(ctx context.Context, p peer, end int64) (bool, error) 
 			return false, err
 		}
 	}
-	return true, nil
+	return true, r.store().Sync(ctx)
 }
 
 // AwaitsTables returns a wire error while the broker has lost one of the tables, and another replica may have it.
@@ -230,9 +238,7 @@ func (r *Replica) RestoreTables(ctx context.Context, needed metadata.TableSet) e
 	defer closePeers(peers)
 	switch lost := r.state.saved.Load().LostTables; {
 	case lost != 0 && len(peers) > 0:
-		if err := r.restoreTables(ctx, peers, lost, false); err != nil {
-			return err
-		}
+		return cmp.Or(r.restoreTables(ctx, peers, lost, false), r.AwaitsTables(needed))
 	case errors.Is(absent, protocol.ErrNotSupported):
 		r.noTableSource.Store(true)
 	case lost != 0 && absent != nil:
@@ -252,25 +258,29 @@ func (r *Replica) awaitTables(ctx context.Context) {
 	}
 }
 
-// restoreTables takes each table from the first peer that has it. The rest stay lost until all replicas
-// have responded, and then get what the first peer has left.
+// restoreTables takes each table from the first peer that has it, and the offsets last, because they need their topics.
+// A table that no peer has stays lost until all replicas have responded, and then gets what the first has left.
 func (r *Replica) restoreTables(ctx context.Context, peers []peer, lost metadata.TableSet, delays bool) error {
 	r.noTableSource.Store(false)
 	err := r.state.setLost(lost, 0)
-	for _, p := range peers {
-		if intact := r.state.saved.Load().LostTables &^ metadata.TableSet(p.log.LostTables); err == nil && intact != 0 {
-			err = r.copyTables(ctx, p, intact, delays)
+	for table := metadata.TopicTable; table <= metadata.OffsetTable && err == nil; table <<= 1 {
+		source := slices.IndexFunc(peers, func(p peer) bool { return metadata.TableSet(p.log.LostTables)&table == 0 })
+		switch {
+		case r.state.saved.Load().LostTables&table == 0:
+			continue
+		case source < 0 && !r.allOthers(len(peers)):
+			return nil
+		case source < 0:
+			r.env.Log.Warn("no replica has the lost metadata: check the retention of topics, the consumer groups, their subscriptions and offsets")
 		}
+		err = r.copyTable(ctx, peers[max(source, 0)], table, delays)
 	}
-	if lost = r.state.saved.Load().LostTables; err != nil || lost == 0 || !r.allOthers(len(peers)) {
-		return err
-	}
-	r.env.Log.Warn("no replica has the lost metadata: check the retention of topics, the consumer groups, their subscriptions and offsets")
-	return r.copyTables(ctx, peers[0], lost, delays)
+	return err
 }
 
-func (r *Replica) copyTables(ctx context.Context, p peer, lost metadata.TableSet, delays bool) error {
-	tables, err := snapshot.Fetch(ctx, p.conn, protocol.ReadSnapshotRequest{Settings: true, Progress: true}, r.cfg.Housekeeping)
+func (r *Replica) copyTable(ctx context.Context, p peer, lost metadata.TableSet, delays bool) error {
+	q := protocol.ReadSnapshotRequest{Settings: lost != metadata.OffsetTable, Progress: lost == metadata.OffsetTable}
+	tables, err := snapshot.Fetch(ctx, p.conn, q, r.cfg.Housekeeping)
 	if err == nil {
 		err = r.meta.Restore(lost, r.state.saved.Load().Loaded, tables, p.log)
 	}

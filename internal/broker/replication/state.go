@@ -60,6 +60,8 @@ type savedState struct {
 	Tables     metadata.TableSet  `json:"tables,omitempty"`
 	LostTables metadata.TableSet  `json:"lostTables,omitempty"`
 	Loaded     metadata.Revisions `json:"loadedRevisions,omitzero"`
+	// Restoring says that a master without failover has begun to copy a slave's log, and has not begun a run since.
+	Restoring bool `json:"restoring,omitempty"`
 
 	Failover *ha.ReplicaState `json:"failover,omitempty"` // nil without failover
 	// Boot is the machine's boot ID. After a reboot, unsynced writes may be lost.
@@ -181,7 +183,7 @@ func (s *State) loseTail() error {
 // lost tail, so that must have been acted on.
 func (s *State) beginStaticRun(syncs bool) error {
 	return s.update(func(next *savedState) bool {
-		s.unrestored = false
+		s.unrestored, next.Restoring = false, false
 		next.Static, next.Boot, next.Closed, next.Synced = true, bootID, false, syncs
 		return true
 	})

@@ -69,10 +69,7 @@ func Open(now time.Time, o Options) (_ *Table, err error) {
 		o.NewIncarnation = func() string { return "" }
 	}
 	for _, name := range []string{o.Cluster, o.Broker} {
-		if name == "" {
-			continue
-		}
-		if err := checkName(name); err != nil { // both are topic names
+		if err := checkName(name); err != nil && name != "" { // both are topic names
 			return nil, fmt.Errorf("topics: cluster %q, broker %q: %w", o.Cluster, o.Broker, err)
 		}
 	}

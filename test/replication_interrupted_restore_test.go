@@ -1,0 +1,143 @@
+package pocketmq_test
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// keptT returns a group without failover in which g has consumed the one message of T. T has no retention limit,
+// and retention has deleted the records of its creation and of g.
+func keptT(t *testing.T, slaves int, mode pocketmq.ReplicationMode) (*pocketmq.Cluster, *lockedBuffer) {
+	log := new(lockedBuffer)
+	c := run(t, pocketmq.ClusterConfig{
+		Groups: pair(slaves, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile, Replication: mode}),
+		Topics: map[string]int{"filler": 1}, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil)),
+	})
+	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
+	require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
+	fillT(t, c, 0, 1)
+	commitAtMember(t, c, 0, 1)
+	fillLog(t, c)
+	time.Sleep(time.Hour + pastRetention)
+	return c, log
+}
+
+func written(c *pocketmq.Cluster, id int64) int64 {
+	return c.Broker("broker-a", id).Status().WrittenPosition
+}
+
+func TestAnInterruptedRestoreOfAMastersLogIsResumed(t *testing.T) {
+	t.Parallel()
+	for name, mode := range map[string]pocketmq.ReplicationMode{"async": pocketmq.AsyncReplication, "sync": pocketmq.SyncReplication} {
+		for _, missing := range []int64{100, 0} { // with none, only the tables are
+			t.Run(name+"/"+strconv.FormatInt(missing, 10), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					ctx := t.Context()
+					c, _ := keptT(t, 1, mode)
+					fillT(t, c, 1, 200)
+					time.Sleep(time.Minute)
+					end := written(c, 0)
+					require.NoError(t, errors.Join(c.Kill("broker-a", 0), c.Kill("broker-a", 1)))
+					removeFiles(t, c.Broker("broker-a", 0), "*")
+					require.NoError(t, c.Restart(ctx, "broker-a", 0))
+					c.Links().Delay("broker-a/1", "broker-a/0", 5*time.Millisecond)
+					require.NoError(t, c.Restart(ctx, "broker-a", 1))
+					require.Eventually(t, func() bool { return written(c, 0) >= end-missing }, time.Minute, time.Millisecond)
+					require.NoError(t, errors.Join(c.Kill("broker-a", 0), c.Kill("broker-a", 1)))
+
+					require.NoError(t, c.Restart(ctx, "broker-a", 0))
+					assert.Error(t, second(producer(t, c, pocketmq.ProducerConfig{}).Send(ctx, text("filler", "early"))))
+					require.NoError(t, c.Restart(ctx, "broker-a", 1))
+					time.Sleep(time.Minute)
+					assert.GreaterOrEqual(t, written(c, 0), end)
+					assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+					assert.EqualValues(t, 1, committedOn(c, 0, "g"))
+
+					require.NoError(t, errors.Join(c.Broker("broker-a", 1).Close(), c.Broker("broker-a", 0).Close(), c.Restart(ctx, "broker-a", 0)))
+					assert.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U"}), "it waits no more")
+				})
+			})
+		}
+	}
+}
+
+func TestAMasterRestoresItsTopicsBeforeItsOffsets(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c, _ := keptT(t, 2, pocketmq.AsyncReplication)
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "empty", ReadQueues: 1}))
+		require.NoError(t, c.Admin().SetOffset(ctx, "g", queue("empty", "broker-a", 0), 0))
+		fillLog(t, c)
+		time.Sleep(time.Hour + pastRetention)
+		require.NoError(t, errors.Join(c.Broker("broker-a", 1).Close(), c.Broker("broker-a", 2).Close()))
+		removeFiles(t, c.Broker("broker-a", 1), "config/topics.json*")
+		restartWithout(t, c, "[tc]o[pn]*") // topics and consumerOffset
+		for id := range int64(2) {
+			require.NoError(t, c.Restart(ctx, "broker-a", 1+id))
+			time.Sleep(time.Minute)
+		}
+		offsets, err := c.Admin().Offsets(ctx, "g", "empty")
+		require.NoError(t, err)
+		assert.Len(t, offsets, 1)
+	})
+}
+
+func TestAMasterThatLostItsTailDoesNotWaitForTheTablesOfARestartedSlave(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c, log := keptT(t, 1, pocketmq.SyncReplication)
+		require.NoError(t, c.Broker("broker-a", 1).Close())
+		removeFiles(t, c.Broker("broker-a", 1), "*")
+		c.Links().Delay("broker-a/1", "broker-a/0", 5*time.Millisecond)
+		c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Node: "broker-a/0", Err: &protocol.Error{Code: protocol.SystemBusy, Remark: "busy"}})
+		require.NoError(t, c.Restart(ctx, "broker-a", 1))
+		time.Sleep(time.Minute)
+		fillT(t, c, 1, 1)
+		require.NoError(t, c.PowerOff("broker-a", 0))
+		require.NoError(t, c.Restart(ctx, "broker-a", 0))
+		time.Sleep(time.Minute)
+		require.Contains(t, log.String(), "log restored from a slave")
+		assert.NotContains(t, log.String(), "no replica has")
+	})
+}
+
+func TestAMasterWhoseBackupTheSlavesLogDoesNotContinueWaitsForAChoice(t *testing.T) {
+	t.Parallel()
+	for choice, emptied := range map[string]int64{"the slave's log": 0, "the backup": 1} {
+		t.Run(choice, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx := t.Context()
+				c, _ := keptT(t, 1, pocketmq.AsyncReplication)
+				backup := backUp(t, c)
+				fillLog(t, c)
+				time.Sleep(time.Hour + pastRetention)
+				end, master := written(c, 1), c.Broker("broker-a", 0)
+				require.NoError(t, errors.Join(master.Close(), os.RemoveAll(master.Dir()), os.Rename(filepath.Join(backup, "broker-a-0"), master.Dir())))
+				require.NoError(t, c.Restart(ctx, "broker-a", 0))
+				time.Sleep(time.Minute)
+				p := producer(t, c, pocketmq.ProducerConfig{})
+				assert.ErrorContains(t, second(p.Send(ctx, text("T", "early"))), "to keep that log")
+
+				require.NoError(t, c.Broker("broker-a", emptied).Close())
+				removeFiles(t, c.Broker("broker-a", emptied), "*")
+				require.NoError(t, c.Restart(ctx, "broker-a", emptied))
+				time.Sleep(time.Minute)
+				assert.NoError(t, second(p.Send(ctx, text("T", "later"))))
+				time.Sleep(time.Minute)
+				assert.Equal(t, written(c, 0), written(c, 1))
+				assert.Equal(t, emptied == 0, written(c, 0) > end)
+			})
+		})
+	}
+}
