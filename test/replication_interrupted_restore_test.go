@@ -94,22 +94,34 @@ func TestAMasterRestoresItsTopicsBeforeItsOffsets(t *testing.T) {
 }
 
 func TestAMasterThatLostItsTailDoesNotWaitForTheTablesOfARestartedSlave(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		ctx := t.Context()
-		c, log := keptT(t, 1, pocketmq.SyncReplication)
-		require.NoError(t, c.Broker("broker-a", 1).Close())
-		removeFiles(t, c.Broker("broker-a", 1), "*")
-		c.Links().Delay("broker-a/1", "broker-a/0", 5*time.Millisecond)
-		c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Node: "broker-a/0", Err: &protocol.Error{Code: protocol.SystemBusy, Remark: "busy"}})
-		require.NoError(t, c.Restart(ctx, "broker-a", 1))
-		time.Sleep(time.Minute)
-		fillT(t, c, 1, 1)
-		require.NoError(t, c.PowerOff("broker-a", 0))
-		require.NoError(t, c.Restart(ctx, "broker-a", 0))
-		time.Sleep(time.Minute)
-		require.Contains(t, log.String(), "log restored from a slave")
-		assert.NotContains(t, log.String(), "no replica has")
-	})
+	t.Parallel()
+	for tail, idle := range map[string]time.Duration{"a part of its log": 0, "its whole log": time.Hour + pastRetention} {
+		t.Run(tail, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx := t.Context()
+				c, log := keptT(t, 1, pocketmq.SyncReplication)
+				require.NoError(t, c.Admin().DeleteTopic(ctx, "T")) // or its message would stay in the log
+				if idle == 0 {
+					require.NoError(t, second(producer(t, c, pocketmq.ProducerConfig{}).Send(ctx, text("filler", "synced"))))
+				}
+				if idle > 0 {
+					fillLog(t, c)
+				}
+				time.Sleep(idle)
+				require.NoError(t, c.Broker("broker-a", 1).Close())
+				removeFiles(t, c.Broker("broker-a", 1), "*")
+				c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Node: "broker-a/0", Err: &protocol.Error{Code: protocol.SystemBusy, Remark: "busy"}})
+				require.NoError(t, c.Restart(ctx, "broker-a", 1))
+				time.Sleep(time.Minute)
+				require.NoError(t, second(producer(t, c, pocketmq.ProducerConfig{}).Send(ctx, text("filler", "lost"))))
+				require.NoError(t, c.PowerOff("broker-a", 0))
+				require.NoError(t, c.Restart(ctx, "broker-a", 0))
+				time.Sleep(time.Minute)
+				require.Contains(t, log.String(), "log restored from a slave")
+				assert.NotContains(t, log.String(), "lost metadata")
+			})
+		})
+	}
 }
 
 func TestAMasterWhoseBackupTheSlavesLogDoesNotContinueWaitsForAChoice(t *testing.T) {

@@ -89,7 +89,7 @@ func (r *Replica) fitTables(ctx context.Context, queues []store.QueueStart) (err
 		var link metadataLink
 		defer link.close()
 		err = r.syncOnce(ctx, &link, true, true)
-	} else {
+	} else if r.env.ID != protocol.MasterID { // restoreFrom knows what a master has lost
 		err = r.store().WithReserve(func() error { return r.state.setLost(metadata.AllTables, 0) })
 	}
 	if err != nil {
