@@ -153,3 +153,54 @@ func TestAMasterWhoseBackupTheSlavesLogDoesNotContinueWaitsForAChoice(t *testing
 		})
 	}
 }
+
+func TestAMasterWhoseRestoreFailsGivesItsSlaveNoTables(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c, _ := keptT(t, 1, pocketmq.AsyncReplication)
+		fillT(t, c, 1, 200)
+		time.Sleep(time.Minute)
+		end := written(c, 0)
+		require.NoError(t, errors.Join(c.Kill("broker-a", 0), c.Kill("broker-a", 1)))
+		removeFiles(t, c.Broker("broker-a", 0), "*")
+		require.NoError(t, c.Restart(ctx, "broker-a", 0))
+		c.Links().Delay("broker-a/1", "broker-a/0", 5*time.Millisecond)
+		require.NoError(t, c.Restart(ctx, "broker-a", 1))
+		require.Eventually(t, func() bool { return written(c, 0) >= end-100 }, time.Minute, time.Millisecond)
+		require.NoError(t, c.FullDisk("broker-a", 0, true))
+		time.Sleep(time.Minute)
+		require.NoError(t, c.FullDisk("broker-a", 0, false))
+		time.Sleep(time.Minute)
+		assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+		assert.EqualValues(t, 1, committedOn(c, 0, "g"))
+	})
+}
+
+func TestAMasterDeletesNothingWhileItRestoresItsLog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, log := t.Context(), new(lockedBuffer)
+		c := run(t, pocketmq.ClusterConfig{
+			Groups: pair(1, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile}),
+			Topics: map[string]int{"filler": 1}, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil)),
+		})
+		fillLog(t, c)
+		backup, master := backUp(t, c), c.Broker("broker-a", 0)
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
+		fillT(t, c, 0, 1)
+		for range 8 {
+			fillLog(t, c)
+		}
+		time.Sleep(time.Minute)
+		require.NoError(t, errors.Join(c.Broker("broker-a", 1).Close(), master.Close()))
+		require.NoError(t, errors.Join(os.RemoveAll(master.Dir()), os.Rename(filepath.Join(backup, "broker-a-0"), master.Dir())))
+		require.NoError(t, c.Restart(ctx, "broker-a", 0))
+		c.Links().Delay("broker-a/1", "broker-a/0", 200*time.Millisecond)
+		time.Sleep(time.Hour + pastRetention)
+		require.NoError(t, c.Restart(ctx, "broker-a", 1))
+		time.Sleep(5 * time.Minute)
+		in := receiving(t, c, "T")
+		time.Sleep(time.Minute)
+		assert.Equal(t, []string{"0"}, in.bodies())
+		assert.NotContains(t, log.String(), "lost metadata")
+	})
+}

@@ -15,6 +15,9 @@ const reportPatience = 10 * time.Second
 // HoldsRetention reports whether nothing may be deleted, because the broker may lack a topic's retention or a
 // subscription. Before a name server has responded, that applies only to deletions for age.
 func (s *Service) HoldsRetention(forAge bool) bool {
+	if s.broker.AwaitsLog() != nil { // the master reports that wait
+		return true
+	}
 	behind, _, _ := s.behind(false)
 	_, routable := s.broker.Role()
 	wait, early := s.operatorWait(), time.Since(s.began) < reportPatience

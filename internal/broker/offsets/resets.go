@@ -44,8 +44,7 @@ func (t *Table) Restart(group, topic string, queue int) {
 	at := groupQueue{group, topic, queue}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.cells, at)
-	delete(t.own, at)
+	t.removeLocked(at)
 	t.resets[at] = restart
 	t.movedLocked(at)
 }

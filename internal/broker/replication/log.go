@@ -131,8 +131,7 @@ func (l replicaLog) Cut(ctx context.Context, last int64) error {
 func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) error {
 	var b *store.Beginning
 	if len(state) > 0 {
-		b = new(store.Beginning)
-		if err := json.Unmarshal(state, b); err != nil || b.Position != position {
+		if err := json.Unmarshal(state, &b); err != nil || b == nil || b.Position != position {
 			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, truncate.Name(string(state)), store.ErrDamaged)
 		}
 	}

@@ -1,10 +1,10 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
@@ -33,6 +33,7 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 		r.cfg.SlaveHasLog, r.state.newLog = true, empty || saved.Restoring // also if an earlier start got no log from its slaves
 	}
 	r.noTableSource.Store(!r.cfg.SlaveHasLog)
+	r.awaitsLog.Store(r.logLost())
 	interrupted := r.meta.Interrupted(saved.LostTables) // before the config creates their topics again
 	if r.state.topicsLost && !r.state.newLog {
 		if err := r.meta.InferTopicsAfter(0); err != nil {
@@ -64,10 +65,9 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 		return nil
 	}
 	r.role.Store(&Role{Master: true, Epoch: r.lastEpoch()})
-	if err != nil {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
+	if err != nil && ctx.Err() != nil {
+		return ctx.Err()
+	} else if err != nil {
 		r.noteNoEpoch(err)
 	}
 	services := node.NewTasks(tasks.Context())
@@ -83,17 +83,20 @@ var (
 		"start its slaves, with empty directories to discard their messages")
 )
 
-// AwaitsLog returns a wire error while the master waits for the log of a slave, whose tables it lacks until then.
-func (r *Replica) AwaitsLog() error { return r.waitsFor(errAwaitsLog) }
+// AwaitsLog returns a wire error until the master has restored the log of a slave, whose tables it lacks until then.
+func (r *Replica) AwaitsLog() error {
+	if !r.awaitsLog.Load() {
+		return nil
+	}
+	return protocol.Errorf(protocol.ServiceNotAvailable, "%s: %v", r.env.Node(), *cmp.Or(r.noEpoch.Load(), &errAwaitsLog))
+}
 
 // LacksRecords returns a wire error while the master waits for records that only its slaves may have.
-func (r *Replica) LacksRecords() error { return r.waitsFor(errAwaitsLog, errAwaitsSlave) }
-
-func (r *Replica) waitsFor(causes ...error) error {
-	if cause := r.noEpoch.Load(); cause != nil && slices.ContainsFunc(causes, func(err error) bool { return errors.Is(*cause, err) }) {
+func (r *Replica) LacksRecords() error {
+	if cause := r.noEpoch.Load(); cause != nil && errors.Is(*cause, errAwaitsSlave) {
 		return protocol.Errorf(protocol.ServiceNotAvailable, "%s: %v", r.env.Node(), *cause)
 	}
-	return nil
+	return r.AwaitsLog()
 }
 
 // prepareEpoch restores what the master has lost and begins an epoch, which costs a log
@@ -121,7 +124,7 @@ func (r *Replica) prepareEpoch(ctx context.Context, connected bool, beforeRestor
 
 // beginStaticRun precedes the first append of a master without failover.
 func (r *Replica) beginStaticRun() {
-	if r.runBegun {
+	if r.awaitsLog.Store(false); r.runBegun {
 		return
 	}
 	r.runBegun = true
@@ -144,9 +147,7 @@ func (r *Replica) saveStaticRun() error {
 	if err == nil {
 		err = r.state.beginStaticRun(r.cfg.SyncFlush)
 	}
-	if err == nil {
-		r.runUnsaved.Store(false)
-	}
+	r.runUnsaved.CompareAndSwap(true, err != nil)
 	return err
 }
 

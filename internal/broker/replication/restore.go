@@ -21,7 +21,7 @@ import (
 // the slave keeps its confirmed records and refuses to follow.
 
 // restoreFromSlaves completes the log and the offsets. asked is false if no slave responded, or
-// too few for a lost tail. It calls before ahead of the first change of the log. Appends are then
+// too few for a lost tail. It calls before ahead of each change of the log. Appends are then
 // refused until an epoch begins.
 func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked bool, _ error) {
 	first, end := replicaLog{r}.Bounds()
@@ -47,6 +47,7 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 		return false, nil // it has never followed a master
 	}
 	if (r.state.newLog || r.state.fromBackup) && !r.runBegun { // a part of the log must not pass for the whole at the next start
+		r.awaitsLog.Store(true)
 		if err := r.state.update(func(next *savedState) bool { next.Restoring = true; return true }); err != nil {
 			return false, err
 		}
@@ -60,7 +61,6 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 	}
 	if r.storage.ReadOnly() && r.coversCorruption(ctx, peers, end) {
 		before()
-		before = func() {}
 		if err := r.cutCorruption(ctx, end); err != nil {
 			return false, fmt.Errorf("remove the corrupt end of the log: %w", err)
 		}
@@ -70,6 +70,7 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 		before()
 		r.store().AwaitEpoch()
 		r.store().AddPauses(p.log.Pauses)
+		r.state.newLog = r.state.newLog || r.state.fromBackup // a later attempt needs the tables even if the log is complete
 		switch extended, err := r.copyLog(ctx, p, end); {
 		case err != nil:
 			return false, fmt.Errorf("restore the log from the slave at %s: %w", p.addr, err)
@@ -87,7 +88,7 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 	} else if r.state.newLog {
 		tables = metadata.AllTables
 	}
-	if tables == 0 {
+	if tables == 0 && r.storage.Written() == end {
 		return true, nil
 	}
 	return true, errors.Join(r.restoreTables(ctx, peers, tables, r.state.newLog), r.meta.InferTopicsAfter(end))

@@ -202,8 +202,7 @@ func (s *State) nextIncarnation(syncs bool, end int64) (_ ha.ReplicaState, store
 		next.PreElection, next.DropsApplied = end, end
 	}
 	next.Failover, next.Boot, next.Closed, next.Synced = &election, bootID, false, syncs
-	next.Confirmed, next.PreElection = min(next.Confirmed, end), min(next.PreElection, end)
-	next.DropsApplied = min(next.DropsApplied, end)
+	next.Confirmed, next.PreElection, next.DropsApplied = min(next.Confirmed, end), min(next.PreElection, end), min(next.DropsApplied, end)
 	s.confirmed.Store(next.Confirmed)
 	s.preElection.Store(next.PreElection)
 	err := s.saveLocked(next)
