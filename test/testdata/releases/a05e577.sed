@@ -2,3 +2,8 @@
 s|"due"\}, got.bodies\(\)\[:2\]|"due"}, got.bodies()[:min(2, len(got.bodies()))]|
 s|^\tgroupsettings ".*|&; "github.com/pocketmq/pocketmq/internal/statefile"|
 s/groupsettings\.SettingsOptions/statefile.Options/
+# A rewind is now a log record, so only a cut link makes the slave miss it for certain.
+/^func TestAReturningMasterKeepsARewind/,/^}/{
+s|^\t\tcommitAtMember.*|links(t, c).Cut("broker-a/0", "broker-a/1"); &|
+s|^\t\trequire.EqualValues\(t, 50.*|&; links(t, c).HealAll()|
+}
