@@ -285,7 +285,7 @@ func (t *Table) OfQueue(topic string, queue int) map[string]int64 {
 	return offsets
 }
 
-// Clamp lowers each offset, including resets and own offsets, to limit, the end of its
+// Clamp lowers each offset, including resets and own offsets that are not in except, to limit, the end of its
 // queue. It returns how many it lowered. limit runs without a lock. Without Clamp, new
 // messages would count as consumed after a crash or failover that lost the log's tail.
 func (t *Table) Clamp(limit func(topic string, queue int) int64, except ...protocol.OwnOffset) (n int) {

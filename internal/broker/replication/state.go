@@ -25,7 +25,7 @@ const stateName = "replication.json"
 type State struct {
 	file        *statefile.File
 	log         *slog.Logger
-	newLog      bool           // the directory held no log at this start
+	newLog      bool           // the directory held no log at this start, or its log is being copied from a slave
 	fromBackup  bool           // it held a backup on which no master has begun a run
 	tailLost    bool           // a master without failover may have lost acknowledged records before this start
 	wasCut      bool           // it has truncated a corrupt log, to restore the rest from a slave
