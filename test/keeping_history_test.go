@@ -71,7 +71,7 @@ type keepingHistory struct {
 	hasLate        bool // topic "late" exists
 	sent           int
 
-	mu    sync.Mutex // guards owed, while consumers run
+	mu    sync.Mutex // guards owed and letters, while consumers run
 	model map[groupTopic]*subscriptionModel
 
 	unclaimed map[string][]string // by topic: what a durable cluster keeps for its first subscription
@@ -231,13 +231,24 @@ func (h *keepingHistory) postpone() {
 	require.NoError(h.t, c.Shutdown(h.t.Context()))
 }
 
+// makeDeadLetters also repeats the messages whose commits a failover has lost. Each is a new dead letter,
+// even if its first one was deleted.
 func (h *keepingHistory) makeDeadLetters() {
-	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("doomed"), Pop: h.rng.IntN(2) == 0, Handler: giveUpAll})
+	stays := func(body string) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.letters[body] = true
+	}
+	giveUp := pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+		stays(string(m.Body))
+		return pocketmq.DeadLetter(errTrial)
+	})
+	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("doomed"), Pop: h.rng.IntN(2) == 0, Handler: giveUp})
 	for range 1 + h.rng.IntN(5) {
 		h.sent++
 		_, err := h.p.Send(h.t.Context(), text("doomed", "%d", h.sent))
 		if h.rec.Op("make the dead letter %d: %v", h.sent, err); err == nil {
-			h.letters[fmt.Sprint(h.sent)] = true
+			stays(fmt.Sprint(h.sent))
 		}
 	}
 	time.Sleep(5 * time.Second)
@@ -259,7 +270,6 @@ func (h *keepingHistory) deadLetters() []*pocketmq.MessageExt {
 
 // resolveDeadLetters deletes some. The resent ones fail again, and stay.
 func (h *keepingHistory) resolveDeadLetters() {
-	time.Sleep(11 * time.Second) // the offsets of the failed messages are saved, so no crash repeats them
 	resend, ids := h.rng.IntN(3) == 0, []string{}
 	for _, m := range h.deadLetters() {
 		if h.rng.IntN(2) == 0 {
