@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -73,8 +74,7 @@ func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers 
 		}
 		c = parseOrderConf(old).without(scope)
 		absent, err := a.client.AbsentBrokers(ctx, topic)
-		cannotTell := errors.Is(err, protocol.ErrNotSupported) || errors.Is(err, protocol.ErrAccessDenied) // as in PossiblyAbsent
-		if err != nil && len(stopped) > 0 && !cannotTell {
+		if err != nil && len(stopped) > 0 && !client.CannotListAbsent(err) {
 			return err
 		}
 		for _, name := range namesOf(stopped, among(brokers)) {

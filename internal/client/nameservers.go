@@ -351,12 +351,17 @@ func (c *Client) ListedBrokers(ctx context.Context) (routed, stopped []protocol.
 // lack the request, or the caller's account.
 func (c *Client) PossiblyAbsent(ctx context.Context, topic string) ([]string, error) {
 	r, err := queryAny(ctx, c.names, "the absent brokers", &protocol.GetAbsentBrokersRequest{Topic: topic, Possibly: true})
-	if errors.Is(err, protocol.ErrNotSupported) || errors.Is(err, protocol.ErrAccessDenied) {
+	if CannotListAbsent(err) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
 	return r.BrokerNames, nil
+}
+
+// CannotListAbsent reports whether an error of AbsentBrokers means that the name servers will never tell this caller.
+func CannotListAbsent(err error) bool {
+	return errors.Is(err, protocol.ErrNotSupported) || errors.Is(err, protocol.ErrAccessDenied)
 }
 
 // AbsentBrokers lists the broker groups that have left a topic's route. Only
