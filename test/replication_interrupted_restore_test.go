@@ -1,11 +1,13 @@
 package pocketmq_test
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -203,4 +205,68 @@ func TestAMasterDeletesNothingWhileItRestoresItsLog(t *testing.T) {
 		assert.Equal(t, []string{"0"}, in.bodies())
 		assert.NotContains(t, log.String(), "lost metadata")
 	})
+}
+
+func TestAMasterThatHasBegunToCopyALogWaitsForItsSlave(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c, q := t.Context(), run(t, pocketmq.ClusterConfig{}), queue("T", "outside", 0)
+		send := func() (*pocketmq.SendResult, error) { return producer(t, c, oneTry).SendTo(ctx, q, text("T", "x")) }
+		master, slaveDir := startOutsideMember(t, c, c.Transport(), 0, t.TempDir()), t.TempDir()
+		slave := startOutsideMember(t, c, c.Transport(), 1, slaveDir)
+		require.NoError(t, errors.Join(second(send()), second(send())))
+		time.Sleep(time.Minute)
+		require.NoError(t, errors.Join(slave.Close(), master.Close()))
+		require.NoError(t, c.Admin().RemoveBroker(ctx, "outside")) // the name servers forget that it had a slave
+
+		slave = startOutsideMember(t, c, c.Transport(), 1, slaveDir)
+		var healed atomic.Bool
+		onlyTheFirstRecord := editedTransport{c.Transport(), func(ctx context.Context, q protocol.Request, to protocol.Handler) (any, error) {
+			resp, err := to.Handle(ctx, q)
+			if read, ok := resp.(*protocol.ReadReplicaResponse); ok && err == nil && !healed.Load() {
+				if q.(*protocol.ReadReplicaRequest).From > 1 {
+					return nil, errTrial
+				}
+				read.Records = read.Records[:min(1, len(read.Records))]
+			}
+			return resp, err
+		}}
+		startOutsideMember(t, c, onlyTheFirstRecord, 0, t.TempDir())
+		require.NoError(t, slave.Close())
+		healed.Store(true)
+		time.Sleep(time.Minute)
+		require.ErrorContains(t, second(send()), "start its slaves")
+
+		startOutsideMember(t, c, c.Transport(), 1, slaveDir)
+		sent, err := send()
+		require.NoError(t, err)
+		assert.EqualValues(t, 2, sent.QueueOffset)
+	})
+}
+
+func TestARestoreThatBeginsOnAFullDiskCompletesLater(t *testing.T) {
+	t.Parallel()
+	for name, emptied := range map[string]int64{"master": 0, "slave": 1} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, other := t.Context(), 1-emptied
+				c, _ := keptT(t, 1, pocketmq.AsyncReplication)
+				end := written(c, 0)
+				require.NoError(t, errors.Join(c.Kill("broker-a", 0), c.Kill("broker-a", 1)))
+				removeFiles(t, c.Broker("broker-a", emptied), "*")
+				require.NoError(t, errors.Join(c.Restart(ctx, "broker-a", emptied), c.FullDisk("broker-a", emptied, true), c.Restart(ctx, "broker-a", other)))
+				time.Sleep(time.Minute)
+				require.NoError(t, errors.Join(c.Kill("broker-a", emptied), c.FullDisk("broker-a", emptied, false), c.Restart(ctx, "broker-a", emptied)))
+				time.Sleep(time.Minute)
+
+				// The restored directory is now the only source.
+				require.NoError(t, errors.Join(c.Kill("broker-a", 0), c.Kill("broker-a", 1)))
+				removeFiles(t, c.Broker("broker-a", other), "*")
+				require.NoError(t, errors.Join(c.Restart(ctx, "broker-a", 0), c.Restart(ctx, "broker-a", 1)))
+				time.Sleep(time.Minute)
+				assert.GreaterOrEqual(t, written(c, 0), end)
+				assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+				assert.EqualValues(t, 1, committedOn(c, 0, "g"))
+			})
+		})
+	}
 }

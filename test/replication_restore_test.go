@@ -689,24 +689,27 @@ func TestACorruptSlaveKeepsRecordsThatItsMasterLacks(t *testing.T) {
 	}
 }
 
+// startOutsideMember starts a member of the group "outside", which has topic T and is no part of the Cluster.
+func startOutsideMember(t *testing.T, c *pocketmq.Cluster, over pocketmq.Transport, id int64, dir string) *pocketmq.Broker {
+	cfg := pocketmq.BrokerConfig{Name: "outside", ID: id, Dir: dir, NameServers: c.NameServerAddrs(), Transport: over}
+	if id == 0 {
+		cfg.Topics = map[string]int{"T": 1}
+	}
+	b, err := pocketmq.NewBroker(cfg)
+	require.NoError(t, err)
+	require.NoError(t, b.Start(t.Context()))
+	t.Cleanup(func() { assert.NoError(t, b.Close()) })
+	time.Sleep(40 * time.Second) // for replication and the routes
+	return b
+}
+
 func TestAnEmptyMasterOutsideAClusterWaitsForItsSlave(t *testing.T) {
 	t.Parallel()
 	for name, gone := range map[string]bool{"the slave returns": false, "the group is removed": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c, q := run(t, pocketmq.ClusterConfig{}), queue("T", "outside", 0)
-				start := func(id int64, dir string) *pocketmq.Broker {
-					cfg := pocketmq.BrokerConfig{Name: "outside", ID: id, Dir: dir, NameServers: c.NameServerAddrs(), Transport: c.Transport()}
-					if id == 0 {
-						cfg.Topics = map[string]int{"T": 1}
-					}
-					b, err := pocketmq.NewBroker(cfg)
-					require.NoError(t, err)
-					require.NoError(t, b.Start(t.Context()))
-					t.Cleanup(func() { assert.NoError(t, b.Close()) })
-					time.Sleep(40 * time.Second) // for replication and the routes
-					return b
-				}
+				start := func(id int64, dir string) *pocketmq.Broker { return startOutsideMember(t, c, c.Transport(), id, dir) }
 				master, slaveDir := start(0, t.TempDir()), t.TempDir()
 				send := func() (*pocketmq.SendResult, error) {
 					return producer(t, c, oneTry).SendTo(t.Context(), q, text("T", "x"))

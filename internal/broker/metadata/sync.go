@@ -15,11 +15,11 @@ import (
 // Syncer exchanges commits between a slave and its master over one connection, and gives the slave
 // the settings that its log does not. It is not safe for concurrent use. Java: SlaveSynchronize.
 type Syncer struct {
-	meta     *Metadata
-	master   protocol.Handler
-	timeout  time.Duration // of each request
-	copied   func() error  // called when all tables have been replaced
-	settings bool          // they were copied over this connection
+	meta        *Metadata
+	master      protocol.Handler
+	timeout     time.Duration // of each request
+	copied      func() error  // called when all tables have been replaced
+	hasSettings bool          // the topics and groups were copied over this connection
 
 	// pending waits for the log. A newer snapshot does not replace it, or a slave that always lags
 	// slightly would never install one.
@@ -50,7 +50,7 @@ func (s *Syncer) Sync(ctx context.Context, masterEnd int64, first bool) error {
 		s.pending, s.before = &got, before
 	}
 	err = errors.Join(err, m.installSettings(snapshot.Snapshot{Topics: got.Topics, Groups: got.Groups, Position: masterEnd}, before))
-	s.settings = s.settings || err == nil
+	s.hasSettings = s.hasSettings || err == nil
 	if m.unregistered.Swap(false) {
 		m.warnUnregistered(m.registrar.Register(ctx, registrar.Timeout))
 	}
@@ -70,12 +70,12 @@ func (s *Syncer) InstallPending(ctx context.Context) error {
 		return nil
 	}
 	if now := m.revisions(); now.Topics < got.TopicRevision || now.Groups < got.GroupRevision { // the log lacks a change
-		s.settings = false
+		s.hasSettings = false
 		m.Follow()
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	if err := m.installProgress(ctx, *got, s.before); err != nil || !s.settings {
+	if err := m.installProgress(ctx, *got, s.before); err != nil || !s.hasSettings {
 		return err
 	}
 	return s.copied()

@@ -87,7 +87,7 @@ func (r *Replica) dispatchedSinceElection() int64 {
 
 func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
 	if b.First == 1 && !l.tablesCopied.Load() {
-		if err := l.fitTables(ctx, nil); err != nil {
+		if err := l.prepareTablesForLog(ctx, nil); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, truncate.Name(string(state)), store.ErrDamaged)
 		}
 	}
-	if err := l.fitTables(ctx, cmp.Or(b, new(store.Beginning)).Queues); err != nil {
+	if err := l.prepareTablesForLog(ctx, cmp.Or(b, new(store.Beginning)).Queues); err != nil {
 		return err
 	}
 	defer l.forgetLostRecords() // the log may now end before the confirmed position

@@ -28,14 +28,16 @@ func (r *Replica) OnSynced(position int64) {
 
 // startStaticMaster begins the master role in a group without failover.
 func (r *Replica) startStaticMaster(ctx context.Context) error {
-	empty, saved := r.storage.Written() == 0 && r.lastEpoch() == 0, r.state.saved.Load()
-	if saved.Restoring || (empty || r.state.fromBackup || saved.LostTables != 0) && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
-		r.cfg.SlaveHasLog, r.state.newLog = true, empty || saved.Restoring // also if an earlier start got no log from its slaves
+	saved, replaced := r.state.saved.Load(), r.state.fromBackup || r.storage.Written() == 0 && r.lastEpoch() == 0
+	hadSlave := r.cfg.SlaveHasLog || saved.Restoring || (replaced || saved.LostTables != 0) && r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)
+	r.noTableSource.Store(!hadSlave)
+	if saved.Restoring || replaced && hadSlave {
+		r.logCopy.Store(mustCopy)
+	} else if r.state.newLog || r.state.fromBackup {
+		r.logCopy.Store(mayCopy)
 	}
-	r.noTableSource.Store(!r.cfg.SlaveHasLog)
-	r.awaitsLog.Store(r.logLost())
 	interrupted := r.meta.Interrupted(saved.LostTables) // before the config creates their topics again
-	if r.state.topicsLost && !r.state.newLog {
+	if r.state.topicsLost && !saved.Restoring {
 		if err := r.meta.InferTopicsAfter(0); err != nil {
 			r.env.Log.Error("topics were not restored from their messages: create them again", "err", err)
 		}
@@ -85,7 +87,7 @@ var (
 
 // AwaitsLog returns a wire error until the master has restored the log of a slave, whose tables it lacks until then.
 func (r *Replica) AwaitsLog() error {
-	if !r.awaitsLog.Load() {
+	if !r.awaitsLog() {
 		return nil
 	}
 	return protocol.Errorf(protocol.ServiceNotAvailable, "%s: %v", r.env.Node(), *cmp.Or(r.noEpoch.Load(), &errAwaitsLog))
@@ -109,7 +111,7 @@ func (r *Replica) prepareEpoch(ctx context.Context, connected bool, beforeRestor
 		return nil, err
 	case r.storage.ReadOnly():
 		return nil, r.store().Err()
-	case !asked && r.logLost():
+	case !asked && r.awaitsLog():
 		return nil, errAwaitsLog
 	case !asked && r.mustAsk():
 		return nil, errAwaitsSlave
@@ -124,7 +126,7 @@ func (r *Replica) prepareEpoch(ctx context.Context, connected bool, beforeRestor
 
 // beginStaticRun precedes the first append of a master without failover.
 func (r *Replica) beginStaticRun() {
-	if r.awaitsLog.Store(false); r.runBegun {
+	if r.logCopy.CompareAndSwap(mustCopy, noCopy); r.runBegun {
 		return
 	}
 	r.runBegun = true

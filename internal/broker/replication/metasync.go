@@ -81,10 +81,10 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 	}
 }
 
-// fitTables precedes a log whose queues start at the given offsets. The tables may lack changes that
+// prepareTablesForLog precedes a log whose queues start at the given offsets. The tables may lack changes that
 // are in none of its records. With failover the slave copies them, because it may be elected. Otherwise
 // they count as lost until the next sync, for which replication does not wait.
-func (r *Replica) fitTables(ctx context.Context, queues []store.QueueStart) (err error) {
+func (r *Replica) prepareTablesForLog(ctx context.Context, queues []store.QueueStart) (err error) {
 	if r.Failover() {
 		var link metadataLink
 		defer link.close()
@@ -114,7 +114,7 @@ func (r *Replica) masterClientAddr(ctx context.Context, serving bool) (string, e
 }
 
 // syncOnce connects if necessary. Unless full, it only imports pending tables. first is
-// for fitTables, whose master has accepted this slave's connection.
+// for prepareTablesForLog, whose master has accepted this slave's connection.
 func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first bool) error {
 	status, _ := r.MasterLink()
 	if errors.Is(status.Err, ha.ErrConfirmedMissing) || errors.Is(status.Err, ha.ErrDiverged) || errors.Is(status.Err, ha.ErrOldEpoch) {

@@ -121,7 +121,7 @@ type Replica struct {
 	masterFirst   atomic.Int64                // see MasterFirst
 	tablesCopied  atomic.Bool                 // a whole snapshot has been installed since the start
 	noTableSource atomic.Bool                 // the master knew of no slave at its start, or cannot read from its slaves
-	awaitsLog     atomic.Bool                 // see AwaitsLog
+	logCopy       atomic.Int32                // noCopy, mayCopy or mustCopy
 	renounced     atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
 	noEpoch       atomic.Pointer[error]       // why a master without failover cannot begin its epoch
 	stateErr      atomic.Pointer[error]       // why the election state cannot be saved

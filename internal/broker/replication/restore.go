@@ -20,9 +20,17 @@ import (
 // epoch it copies what it lacks from the slave with the latest log. If that is impossible,
 // the slave keeps its confirmed records and refuses to follow.
 
-// restoreFromSlaves completes the log and the offsets. asked is false if no slave responded, or
-// too few for a lost tail. It calls before ahead of each change of the log. Appends are then
-// refused until an epoch begins.
+// Whether such a master takes the whole log of a slave, and not only a lost tail.
+const (
+	noCopy   = iota
+	mayCopy  // its directory is empty or a backup. It knows of no slave with a log, and takes writes
+	mustCopy // it knows of one, and takes no writes until it has that log
+)
+
+func (r *Replica) awaitsLog() bool { return r.logCopy.Load() == mustCopy }
+
+// restoreFromSlaves completes the log and the offsets. asked is false if too few slaves responded.
+// It calls before ahead of each change of the log. Appends are then refused until an epoch begins.
 func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked bool, _ error) {
 	first, end := replicaLog{r}.Bounds()
 	peers, absent := r.dialPeers(ctx, protocol.ReadReplicaRequest{From: end, Beginning: end < first})
@@ -32,66 +40,62 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 	if !asked || len(peers) == 0 {
 		return asked, nil
 	}
-	follows, err := r.restoreFrom(ctx, peers, end, before)
-	if follows && err == nil {
-		r.takeCommits(ctx, peers)
-	}
-	return true, err
+	return true, r.restoreFrom(ctx, peers, end, before)
 }
 
-// restoreFrom copies what follows end, and any lost tables, from the first peer. follows is false
-// if that peer is known not to have this master's log.
-func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, before func()) (follows bool, _ error) {
+// restoreFrom copies what follows end, and any lost tables, from the first peer. It then takes the commits of all.
+func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, before func()) error {
 	p, tables := peers[0], r.state.saved.Load().LostTables
 	if p.log.Promised == 0 {
-		return false, nil // it has never followed a master
+		return nil // it has never followed a master
 	}
-	if (r.state.newLog || r.state.fromBackup) && !r.runBegun { // a part of the log must not pass for the whole at the next start
-		r.awaitsLog.Store(true)
+	whole := r.logCopy.Load() != noCopy
+	if whole && !r.runBegun { // a part of the log must not pass for the whole, at the next attempt or start
+		r.logCopy.Store(mustCopy)
 		if err := r.state.update(func(next *savedState) bool { next.Restoring = true; return true }); err != nil {
-			return false, err
+			return err
 		}
 	}
-	for _, p := range peers { // the next epoch must exceed theirs
-		if promises := (localEpochs{r.state}); p.log.Promised > promises.Highest() {
-			if err := promises.Promise(ctx, p.log.Promised); err != nil {
-				return false, err
-			}
-		}
+	promises, latest := localEpochs{r.state}, slices.MaxFunc(peers, func(a, b peer) int { return cmp.Compare(a.log.Promised, b.log.Promised) })
+	if err := promises.Promise(ctx, max(latest.log.Promised, promises.Highest())); err != nil { // the next epoch must exceed theirs
+		return err
 	}
 	if r.storage.ReadOnly() && r.coversCorruption(ctx, peers, end) {
 		before()
 		if err := r.cutCorruption(ctx, end); err != nil {
-			return false, fmt.Errorf("remove the corrupt end of the log: %w", err)
+			return fmt.Errorf("remove the corrupt end of the log: %w", err)
 		}
 	}
 	// Asynchronous replication promises no more than the master had synced.
-	if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || r.state.newLog || r.state.fromBackup || p.log.Confirmed > end) {
+	if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || whole || p.log.Confirmed > end) {
 		before()
 		r.store().AwaitEpoch()
 		r.store().AddPauses(p.log.Pauses)
-		r.state.newLog = r.state.newLog || r.state.fromBackup // a later attempt needs the tables even if the log is complete
+		r.state.fromBackup = false // a later attempt needs the tables even if the log is complete
 		switch extended, err := r.copyLog(ctx, p, end); {
 		case err != nil:
-			return false, fmt.Errorf("restore the log from the slave at %s: %w", p.addr, err)
-		case !extended && r.logLost():
-			return false, fmt.Errorf("%w; the log at %s does not continue its own: to keep that log, empty the master's directory", errAwaitsLog, p.addr)
+			return fmt.Errorf("restore the log from the slave at %s: %w", p.addr, err)
+		case !extended && r.awaitsLog():
+			return fmt.Errorf("%w; the log at %s does not continue its own: to keep that log, empty the master's directory", errAwaitsLog, p.addr)
 		case !extended:
-			return false, nil
-		case r.state.tailLost && !r.state.newLog: // the tables are intact, but the offsets were lowered
+			return nil
+		case r.state.tailLost && !whole: // the tables are intact, but the offsets were lowered
 			tables |= metadata.OffsetTable &^ metadata.TableSet(p.log.LostTables)
 		default:
 			tables = metadata.AllTables
 		}
 		r.meta.ClampOffsets() // a corrupt log has kept those beyond its end
 		r.env.Log.Warn("log restored from a slave", "addr", p.addr, "from", end, "to", r.storage.Written())
-	} else if r.state.newLog {
+	} else if whole && !r.state.fromBackup {
 		tables = metadata.AllTables
 	}
-	if tables == 0 && r.storage.Written() == end {
-		return true, nil
+	if tables != 0 || r.storage.Written() != end {
+		if err := errors.Join(r.restoreTables(ctx, peers, tables, whole && !r.state.fromBackup), r.meta.InferTopicsAfter(end)); err != nil {
+			return err
+		}
 	}
-	return true, errors.Join(r.restoreTables(ctx, peers, tables, r.state.newLog), r.meta.InferTopicsAfter(end))
+	r.takeCommits(ctx, peers)
+	return nil
 }
 
 // takeCommits merges the offsets that slaves accepted while the master was down, so that it
@@ -162,20 +166,14 @@ func (r *Replica) readPeer(ctx context.Context, p peer, from int64) (*protocol.R
 // mustAsk reports whether slaves may hold acknowledged records that the master has lost.
 func (r *Replica) mustAsk() bool { return r.state.tailLost && r.cfg.Sync && r.cfg.InSyncReplicas > 1 }
 
-// logLost reports whether the master's directory is empty or a backup, although a slave's has a log.
-func (r *Replica) logLost() bool { return (r.state.newLog || r.state.fromBackup) && r.cfg.SlaveHasLog }
-
 // enoughSlaves reports whether peers are sure to include one with what the master must restore.
 func (r *Replica) enoughSlaves(peers []peer) bool {
 	needed := 1
-	if r.mustAsk() || r.logLost() && r.cfg.Sync {
+	if r.mustAsk() || r.awaitsLog() && r.cfg.Sync {
 		needed = max(1, r.cfg.GroupSize-r.cfg.InSyncReplicas+1)
 	}
-	if !r.logLost() {
-		return len(peers) >= needed
-	}
 	for _, p := range peers {
-		if p.log.Promised > 0 { // else its directory is new too
+		if p.log.Promised > 0 || !r.awaitsLog() { // else its directory is new too
 			needed--
 		}
 	}

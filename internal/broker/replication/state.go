@@ -25,8 +25,8 @@ const stateName = "replication.json"
 type State struct {
 	file        *statefile.File
 	log         *slog.Logger
-	newLog      bool           // the directory held no log at this start, or its log is being copied from a slave
-	fromBackup  bool           // it held a backup on which no master has begun a run
+	newLog      bool           // the directory held no log at this start
+	fromBackup  bool           // it holds a backup on which no master has begun a run or a copy
 	tailLost    bool           // a master without failover may have lost acknowledged records before this start
 	wasCut      bool           // it has truncated a corrupt log, to restore the rest from a slave
 	topicsLost  bool           // the topic table was missing or corrupt at this start
@@ -60,7 +60,7 @@ type savedState struct {
 	Tables     metadata.TableSet  `json:"tables,omitempty"`
 	LostTables metadata.TableSet  `json:"lostTables,omitempty"`
 	Loaded     metadata.Revisions `json:"loadedRevisions,omitzero"`
-	// Restoring says that a master without failover has begun to copy a slave's log, and has not begun a run since.
+	// Restoring says that a master without failover has found a slave's log to copy. It means mustCopy at the next start.
 	Restoring bool `json:"restoring,omitempty"`
 
 	Failover *ha.ReplicaState `json:"failover,omitempty"` // nil without failover
@@ -93,7 +93,7 @@ func LoadState(dir string, noSync bool, disk *vfs.FS, log *slog.Logger) (*State,
 	}
 	s.saved.Store(saved)
 	s.tailLost = saved.Static && saved.Failover == nil && !saved.logIntact()
-	s.unrestored, s.fromBackup = s.tailLost, !saved.tracksRuns() && saved.Epoch == 0 && saved.Confirmed > 0 // see BackupFiles
+	s.unrestored, s.fromBackup = s.tailLost, !saved.tracksRuns() && saved.Epoch == 0 && saved.Confirmed > 0 && !saved.Restoring // see BackupFiles
 	s.confirmed.Store(saved.Confirmed)
 	s.preElection.Store(saved.PreElection)
 	return s, nil
