@@ -56,9 +56,10 @@ func (s *Service) run(ctx context.Context) {
 		if s.update(func() { s.stuck, s.failure = stuck, err }); node.Sleep(ctx, pause) != nil {
 			return
 		}
-		if pause < maxPause && 2*pause >= maxPause && s.broker.AwaitsLog() == nil {
-			list := s.List()
-			missed, _ := json.Marshal(slices.Concat(list[s.env.Node()].Changes, list[s.env.Name].Changes)) // they were decoded
+		list := s.List()
+		changes := slices.Concat(list[s.env.Node()].Changes, list[s.env.Name].Changes)
+		if pause < maxPause && 2*pause >= maxPause && len(changes) > 0 && s.broker.AwaitsLog() == nil {
+			missed, _ := json.Marshal(changes) // they were decoded
 			s.env.Log.Warn("the broker holds back requests, because it cannot apply a change that it has missed", "err", err, "missed", string(missed))
 		}
 		pause = min(2*pause, maxPause)
