@@ -163,11 +163,14 @@ func (c *conn) serveWithFaults(ctx context.Context, route node.Route, role *repl
 	return serve(ctx, q)
 }
 
-// serve runs the handler if the lease is valid. RemarkRole tells the client that a
-// refused request has had no effect.
+// serve runs the handler if the lease is valid, and the master does not wait for its log.
+// RemarkRole tells the client that a refused request has had no effect.
 func (c *conn) serve(ctx context.Context, route node.Route, role *replication.Role, q protocol.Request) (any, error) {
 	if err := c.checkLease(route, role); err != nil {
 		return nil, protocol.Errorf(protocol.ServiceNotAvailable, "%s %s", protocol.RemarkRole, protocol.AsError(err).Remark)
+	}
+	if err := c.broker.replica.AwaitsLog(); err != nil && route.Traits&(node.MasterOnly|node.ExportsTables) != 0 {
+		return nil, err
 	}
 	if route.Traits&node.GivesUp != 0 && c.broker.meta.KeepsUnconsumed() {
 		return c.serveInReserve(ctx, route, q)
@@ -190,9 +193,6 @@ func (c *conn) serveInReserve(ctx context.Context, route node.Route, q protocol.
 // serveMetadata keeps the replicas' tables in step with a request that reads or changes them.
 func (c *conn) serveMetadata(ctx context.Context, route node.Route, q protocol.Request) (any, error) {
 	replica := c.broker.replica
-	if err := replica.AwaitsLog(); err != nil && route.Traits&(node.MasterOnly|node.ExportsTables) != 0 {
-		return nil, err
-	}
 	if needs := metadata.NeededBy(route.Traits); route.Traits&node.ExportsTables != 0 || replica.AwaitsTables(needs) != nil {
 		if err := replica.RestoreTables(ctx, needs); err != nil {
 			return nil, err

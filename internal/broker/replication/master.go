@@ -28,12 +28,13 @@ func (r *Replica) OnSynced(position int64) {
 
 // startStaticMaster begins the master role in a group without failover.
 func (r *Replica) startStaticMaster(ctx context.Context) error {
-	saved, replaced := r.state.saved.Load(), r.state.fromBackup || r.storage.Written() == 0 && r.lastEpoch() == 0
+	saved := r.state.saved.Load()
+	replaced := r.state.fromBackup || r.storage.Written() == 0 && min(r.lastEpoch(), saved.Epoch) == 0 // a backup has promised no epoch
 	hadSlave := r.cfg.SlaveHasLog || saved.Restoring || (replaced || saved.LostTables != 0) && r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)
 	r.noTableSource.Store(!hadSlave)
 	if saved.Restoring || replaced && hadSlave {
 		r.logCopy.Store(mustCopy)
-	} else if r.state.newLog || r.state.fromBackup {
+	} else if replaced {
 		r.logCopy.Store(mayCopy)
 	}
 	interrupted := r.meta.Interrupted(saved.LostTables) // before the config creates their topics again

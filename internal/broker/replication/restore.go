@@ -45,11 +45,10 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 
 // restoreFrom copies what follows end, and any lost tables, from the first peer. It then takes the commits of all.
 func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, before func()) error {
-	p, tables := peers[0], r.state.saved.Load().LostTables
+	p, tables, whole := peers[0], r.state.saved.Load().LostTables, r.logCopy.Load() != noCopy
 	if p.log.Promised == 0 {
 		return nil // it has never followed a master
 	}
-	whole := r.logCopy.Load() != noCopy
 	if whole && !r.runBegun { // a part of the log must not pass for the whole, at the next attempt or start
 		r.logCopy.Store(mustCopy)
 		if err := r.state.update(func(next *savedState) bool { next.Restoring = true; return true }); err != nil {
@@ -66,12 +65,12 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 			return fmt.Errorf("remove the corrupt end of the log: %w", err)
 		}
 	}
+	r.state.fromBackup = r.state.fromBackup && p.log.End < end // a backup's tables stay only beside a shorter log
 	// Asynchronous replication promises no more than the master had synced.
 	if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || whole || p.log.Confirmed > end) {
 		before()
 		r.store().AwaitEpoch()
 		r.store().AddPauses(p.log.Pauses)
-		r.state.fromBackup = false // a later attempt needs the tables even if the log is complete
 		switch extended, err := r.copyLog(ctx, p, end); {
 		case err != nil:
 			return fmt.Errorf("restore the log from the slave at %s: %w", p.addr, err)

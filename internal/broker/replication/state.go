@@ -26,7 +26,7 @@ type State struct {
 	file        *statefile.File
 	log         *slog.Logger
 	newLog      bool           // the directory held no log at this start
-	fromBackup  bool           // it holds a backup on which no master has begun a run or a copy
+	fromBackup  bool           // it holds a backup on which no master has begun a run, and no slave's tables are newer
 	tailLost    bool           // a master without failover may have lost acknowledged records before this start
 	wasCut      bool           // it has truncated a corrupt log, to restore the rest from a slave
 	topicsLost  bool           // the topic table was missing or corrupt at this start
