@@ -81,3 +81,67 @@ func TestAMasterWithABackupTakesTheSettingsOfASlaveWithTheSameLog(t *testing.T) 
 		assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
 	})
 }
+
+func TestAMasterWithABackupKeepsLaterRewindsAndDeletions(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		slavesAtFirst int
+		masterFirst   bool
+	}{"logged": {1, false}, "logged, master first": {1, true}, "not logged": {0, false}, "not logged, master first": {0, true}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, cfg := t.Context(), pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: pair(tc.slavesAtFirst, pocketmq.BrokerConfig{})}
+				c := run(t, cfg)
+				for _, topic := range []string{"T", "U"} {
+					require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: topic, ReadQueues: 1}))
+				}
+				fillT(t, c, 0, 10)
+				for _, group := range []string{"g", "h"} {
+					require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: group}))
+					require.NoError(t, c.Admin().SetOffset(ctx, group, queue("T", "broker-a", 0), 10))
+				}
+				backup := backUp(t, c)
+				require.NoError(t, c.Admin().SetOffset(ctx, "g", queue("T", "broker-a", 0), 2))
+				require.NoError(t, errors.Join(c.Admin().DeleteTopic(ctx, "U"), c.Admin().DeleteGroup(ctx, "h")))
+				stop(t, c)
+
+				cfg.Groups = pair(1, pocketmq.BrokerConfig{})
+				c = run(t, cfg)
+				time.Sleep(time.Minute)
+				require.NoError(t, c.Broker("broker-a", 0).Close())
+				replaceMastersDir(t, c, backup)
+				if tc.masterFirst {
+					require.NoError(t, errors.Join(c.Broker("broker-a", 1).Close(), c.Restart(ctx, "broker-a", 0), c.Restart(ctx, "broker-a", 1)))
+				} else {
+					require.NoError(t, c.Restart(ctx, "broker-a", 0))
+				}
+				time.Sleep(time.Minute)
+				for id := range int64(2) {
+					assert.EqualValues(t, 2, committedOn(c, id, "g"))
+					assert.NotEqualValues(t, 10, committedOn(c, id, "h"))
+				}
+				assert.Error(t, second(c.Admin().TopicSettings(ctx, "U")))
+			})
+		})
+	}
+}
+
+func TestAConsumerThatStartsAtAWaitingMasterSkipsNoMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(1, pocketmq.BrokerConfig{})})
+		fillT(t, c, 0, 10)
+		backup := backUp(t, c)
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+		commitAtMember(t, c, 0, 2)
+		time.Sleep(time.Minute)
+		require.NoError(t, errors.Join(c.Broker("broker-a", 0).Close(), c.Broker("broker-a", 1).Close()))
+		replaceMastersDir(t, c, backup)
+		require.NoError(t, c.Restart(ctx, "broker-a", 0))
+		time.AfterFunc(time.Minute, func() { assert.NoError(t, c.Restart(ctx, "broker-a", 1)) })
+		var got inbox
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromEnd, Handler: got.handler("")})
+		time.Sleep(2 * time.Minute)
+		assert.Len(t, got.bodies(), 8)
+	})
+}

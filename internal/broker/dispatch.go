@@ -57,10 +57,8 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	if err := b.catchUp.Await(ctx, c.session.Node, route.Traits); err != nil {
 		return nil, node.WireError(ctx, b.env.Name, err)
 	}
-	if route.Traits&node.WholeLog != 0 {
-		if err := b.replica.LacksRecords(); err != nil {
-			return nil, node.WireError(ctx, b.env.Name, err)
-		}
+	if err := b.replica.LacksRecords(); err != nil && route.Traits&node.WholeLog != 0 {
+		return nil, node.WireError(ctx, b.env.Name, err)
 	}
 	resp, role, err := c.admit(ctx, caller, route, info, q)
 	if b.gate.Paused() {

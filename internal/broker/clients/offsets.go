@@ -19,6 +19,9 @@ func (h *Handlers) handleOffsets(mux node.Mux) {
 // queryConsumerOffset returns a committed offset. A group without one may get its startOffset.
 // Java: ConsumerManageProcessor.queryConsumerOffset.
 func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session, q *protocol.QueryConsumerOffsetRequest) (*protocol.QueryConsumerOffsetResponse, error) {
+	if err := h.Progress.Replica.AwaitsLog(); err != nil { // a consumer would start at a backup's offset, or at the end
+		return nil, err
+	}
 	member := h.Members.IsMember(q.Group, session.ID)
 	if member {
 		h.Meta.Offsets.Started(q.Group, q.Topic, q.QueueID)

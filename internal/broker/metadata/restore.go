@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"os"
@@ -56,6 +57,14 @@ func (m *Metadata) Files() (saved, damaged TableSet, _ Revisions) {
 		}
 	}
 	return saved, damaged, m.revisions()
+}
+
+// Adopt replaces all tables with those of the slave whose log this master has waited for.
+func (m *Metadata) Adopt(ctx context.Context, s snapshot.Snapshot) error {
+	m.Follow()
+	err := m.Install(ctx, s)
+	m.Lead(m.storage.Store().LastEpoch())
+	return errors.Join(err, m.CreateConfiguredTopics(), m.Offsets.Persist())
 }
 
 // Restore merges a slave's copy of one table that this master has lost. Entries that only

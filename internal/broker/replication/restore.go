@@ -257,10 +257,16 @@ func (r *Replica) awaitTables(ctx context.Context) {
 }
 
 // restoreTables takes each table from the first peer that has it, and the offsets last, because they need their topics.
+// A master that has waited for a log has no changes of its own, and takes all tables unmerged if it can.
 // A table that no peer has stays lost until all replicas have responded, and then gets what the first has left.
 func (r *Replica) restoreTables(ctx context.Context, peers []peer, lost metadata.TableSet, delays bool) error {
 	r.noTableSource.Store(false)
 	err := r.state.setLost(lost, 0)
+	if p := peers[0]; err == nil && r.awaitsLog() && p.log.LostTables == 0 && p.log.End >= r.storage.Written() {
+		if err = r.copyTable(ctx, p, metadata.AllTables, false); errors.Is(err, protocol.ErrStaleVersion) { // not synced in the last epoch
+			err = nil
+		}
+	}
 	for table := metadata.TopicTable; table <= metadata.OffsetTable && err == nil; table <<= 1 {
 		source := slices.IndexFunc(peers, func(p peer) bool { return metadata.TableSet(p.log.LostTables)&table == 0 })
 		switch {
@@ -277,15 +283,17 @@ func (r *Replica) restoreTables(ctx context.Context, peers []peer, lost metadata
 }
 
 func (r *Replica) copyTable(ctx context.Context, p peer, lost metadata.TableSet, delays bool) error {
-	q := protocol.ReadSnapshotRequest{Settings: lost != metadata.OffsetTable, Progress: lost == metadata.OffsetTable}
+	q := protocol.ReadSnapshotRequest{Settings: lost&metadata.SettingTables != 0, Progress: lost&metadata.OffsetTable != 0}
 	tables, err := snapshot.Fetch(ctx, p.conn, q, r.cfg.Housekeeping)
-	if err == nil {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.FlushTimeout)
+	defer cancel()
+	if err == nil && lost == metadata.AllTables {
+		err = r.meta.Adopt(ctx, tables)
+	} else if err == nil {
 		err = r.meta.Restore(lost, r.state.saved.Load().Loaded, tables, p.log)
 	}
 	if err == nil && delays {
-		limited, cancel := context.WithTimeout(ctx, r.cfg.FlushTimeout)
-		defer cancel()
-		err = r.meta.InstallDelays(limited, tables)
+		err = r.meta.InstallDelays(ctx, tables)
 	}
 	if err != nil {
 		return fmt.Errorf("restore metadata from the slave at %s: %w", p.addr, err)
