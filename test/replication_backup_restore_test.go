@@ -145,3 +145,21 @@ func TestAConsumerThatStartsAtAWaitingMasterSkipsNoMessage(t *testing.T) {
 		assert.Len(t, got.bodies(), 8)
 	})
 }
+
+func TestARestoredTopicHasARouteAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, cfg := t.Context(), pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: pair(1, pocketmq.BrokerConfig{})}
+		c := run(t, cfg)
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+		fillT(t, c, 0, 1)
+		time.Sleep(time.Minute)
+		master := c.Broker("broker-a", 0)
+		stop(t, c)
+		removeFiles(t, master, "*")
+
+		cfg.Topics = map[string]int{"U": 1} // the waiting master registers a version of its own
+		c = run(t, cfg)
+		time.Sleep(2 * time.Second)
+		assert.NoError(t, second(c.Admin().Route(ctx, "T")))
+	})
+}

@@ -109,7 +109,7 @@ func (r *Registrar) registerLocked(ctx context.Context, links []*link, timeout t
 	return r.send(ctx, links, timeout)
 }
 
-// ResetVersions makes the next registration carry all topics. After a role change
+// ResetVersions makes the next registration carry all topics. After a role change or a restore
 // the table's versions may have been counted by another broker.
 func (r *Registrar) ResetVersions(ctx context.Context) {
 	if r.turn.LockContext(ctx) != nil {

@@ -300,6 +300,7 @@ func (r *Replica) copyTable(ctx context.Context, p peer, lost metadata.TableSet,
 	}
 	r.env.Log.Info("metadata restored from a slave", "addr", p.addr)
 	if lost&metadata.TopicTable != 0 && r.Role().Master {
+		r.registrar.ResetVersions(r.env.Tasks.Context())
 		r.meta.RegisterTopics()
 		r.hooks.Recheck()
 	}
