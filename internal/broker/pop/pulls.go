@@ -31,13 +31,13 @@ func (s *Service) Replayed(ctx context.Context, group string, r store.GetRequest
 // As in a pop, those that have failed are not filtered again. popped is false for any other
 // offset, and after a lower commit, which makes the group read its messages again.
 // A pull that continues the previous one ignores such a commit: a late acknowledgement has
-// overtaken its consumer.
+// overtaken its consumer. So does a slave, whose offsets lag its state.
 func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (got store.GetResult, popped bool, _ error) {
 	k := Key{group, r.Topic, r.QueueID}
 	var open []entry
 	committed, _ := s.Log.Meta.Offsets.Query(group, r.Topic, r.QueueID)
 	s.State.view(k, func(q *queue) {
-		resumes := committed >= q.committed() || r.Offset > 0 && r.Offset == q.pulled
+		resumes := committed >= q.committed() || r.Offset > 0 && r.Offset == q.pulled || !s.Log.Replica.Role().Master
 		if popped = r.Offset >= 0 && r.Offset < q.next && resumes && !q.replayed; !popped {
 			return
 		}
