@@ -192,10 +192,12 @@ func TestTenThousandFromOfficialToOfficial(t *testing.T) {
 	waitShared(t, c, "G", "T", 1, rebalance.Averagely)
 	p := rmqtest.Producer(t, c)
 	began := time.Now()
+	// The client publishes a topic's queues before their addresses, and fails a send that comes between.
+	sendAll(t, p, "T", []string{"m0"})
 	errs := make(chan error, senders)
 	for s := range senders {
 		go func() {
-			for i := s; i < total; i += senders {
+			for i := 1 + s; i < total; i += senders {
 				if _, err := p.SendSync(t.Context(), primitive.NewMessage("T", fmt.Append(nil, "m", i))); err != nil {
 					errs <- err
 					return
