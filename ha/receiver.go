@@ -244,6 +244,12 @@ func (f *follower) run(ctx context.Context) error {
 	if err := f.agree(ctx, mine); err != nil {
 		return err
 	}
+	// The first ack of an empty log can put the slave in sync, so a broker gets ready before it.
+	if log, ok := f.r.cfg.Log.(interface{ PrepareEmpty(context.Context) error }); ok && f.end == 0 {
+		if err := log.PrepareEmpty(ctx); err != nil {
+			return fmt.Errorf("ha: prepare the empty log: %w", err)
+		}
+	}
 	f.wire.limit = expecting(kindData, f.r.cfg.MaxFrameBytes)
 	if err := f.ack(); err != nil {
 		return err

@@ -84,7 +84,7 @@ func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 	}
 	for fault, tc := range map[string]struct {
 		impair func(*pocketmq.Cluster) (heal func())
-		blocks bool // a slave that has records to copy
+		blocks bool // the slave from joining the in-sync set
 	}{
 		"no name server": {func(c *pocketmq.Cluster) func() { c.Links().Cut("broker-a/1", "ns-0"); return c.Links().HealAll }, false},
 		"slow link": {func(c *pocketmq.Cluster) func() {
@@ -123,7 +123,7 @@ func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 					require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
 					sleepUntil(time.Now().Add(25 * time.Second))
 					inSync := slices.ContainsFunc(c.Broker("broker-a", 0).Status().Slaves, func(s pocketmq.SlaveStatus) bool { return s.InSync })
-					if !assert.Equal(t, !(tc.blocks && slave.changes), inSync) || !inSync {
+					if !assert.Equal(t, !tc.blocks, inSync) || !inSync {
 						assert.Contains(t, fmt.Sprint(eventsOf[pocketmq.MasterLost](&events)), "metadata of the master")
 						heal()
 						awaitGroup(t, c)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // restartWithout kills broker-a/0, and restarts it without the files in its config directory that match a pattern.
@@ -321,4 +322,23 @@ func TestAMasterRestoresNoTableFromASlaveThatLacksIt(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestASlaveThatStillCopiesTheTablesIsNotInSyncWithAnEmptyLog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := run(t, pocketmq.ClusterConfig{
+			Dir: t.TempDir(), Topics: map[string]int{"T": 1},
+			Groups: pair(1, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, MinInSyncReplicas: 1}),
+		})
+		require.NoError(t, c.Broker("broker-a", 1).Close())
+		removeFiles(t, c.Broker("broker-a", 1), "*")
+		time.Sleep(time.Minute)
+		slow := c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Drop: true})
+		require.NoError(t, c.Restart(ctx, "broker-a", 1))
+		time.Sleep(time.Second)
+		assert.NoError(t, second(producer(t, c, oneTry).Send(ctx, text("T", "first"))))
+		slow.Remove()
+		assert.NoError(t, second(c.WaitInSync(ctx, "broker-a")))
+	})
 }

@@ -85,12 +85,15 @@ func (r *Replica) dispatchedSinceElection() int64 {
 	return 0
 }
 
-func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
-	if b.First == 1 && !l.tablesCopied.Load() {
-		if err := l.prepareTablesForLog(ctx, nil); err != nil {
-			return err
-		}
+// PrepareEmpty is called by ha.Receiver before it acknowledges an empty log.
+func (l replicaLog) PrepareEmpty(ctx context.Context) error {
+	if l.tablesCopied.Load() {
+		return nil
 	}
+	return l.prepareTablesForLog(ctx, nil)
+}
+
+func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
 	// Offsets beyond the end of the old epoch refer to messages that were lost.
 	if b.Epoch > l.lastEpoch() {
 		l.meta.ClampOffsets()

@@ -95,7 +95,9 @@ func (r *Replica) prepareTablesForLog(ctx context.Context, queues []store.QueueS
 	if err != nil {
 		return fmt.Errorf("metadata of the master: %w", err)
 	}
-	return r.meta.Rewind(queues)
+	err = r.meta.Rewind(queues)
+	r.tablesCopied.CompareAndSwap(false, r.Failover() && err == nil) // the copy may have outlasted the connection
+	return err
 }
 
 // masterClientAddr returns where the master serves requests. serving means that it has accepted
@@ -127,6 +129,10 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first 
 	if err != nil {
 		return err
 	}
+	if err := r.restoring.LockContext(ctx); err != nil { // a second copy then omits what the first has brought
+		return err
+	}
+	defer r.restoring.Unlock()
 	timeout := max(r.cfg.SyncInterval, time.Second)
 	if link.conn == nil || link.addr != addr {
 		link.close()

@@ -119,14 +119,14 @@ type Replica struct {
 	announced     atomic.Bool                 // it has tried to register in its current role
 	metaSynced    atomic.Bool                 // it has tried one metadata sync with its current master
 	masterFirst   atomic.Int64                // see MasterFirst
-	tablesCopied  atomic.Bool                 // a whole snapshot has been installed since the start
+	tablesCopied  atomic.Bool                 // the tables have been copied from a master since the start
 	noTableSource atomic.Bool                 // the master knew of no slave at its start, or cannot read from its slaves
 	logCopy       atomic.Int32                // noCopy, mayCopy or mustCopy
 	renounced     atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
 	noEpoch       atomic.Pointer[error]       // why a master without failover cannot begin its epoch
 	stateErr      atomic.Pointer[error]       // why the election state cannot be saved
 
-	restoring slowlock.Mutex // serializes RestoreTables
+	restoring slowlock.Mutex // serializes copies of tables from another replica
 	confirmed node.Watch     // a master has dispatched more, or was fenced
 	advanced  chan struct{}  // capacity 1: a slave's log has grown or more of it is confirmed
 	syncNow   chan struct{}  // capacity 1: sync the metadata at once
