@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -110,6 +111,9 @@ func (l List) Merge(other List) List {
 }
 
 func (s State) compare(other State) int {
+	if reflect.DeepEqual(s, other) { // as in most registrations
+		return 0
+	}
 	own, _ := json.Marshal(s) // it has only strings, numbers and booleans
 	theirs, _ := json.Marshal(other)
 	return bytes.Compare(own, theirs)

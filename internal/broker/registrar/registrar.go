@@ -251,6 +251,7 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 		return err
 	}
 	configs, version := r.cfg.Topics.ChangedSince(l.acked)
+	incremental := l.acked != unknownVersion && version.Counter > l.acked
 	if version.Counter <= l.acked {
 		configs, version = r.cfg.Topics.Snapshot() // the name server may have lost some
 	}
@@ -276,7 +277,9 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 	if err != nil {
 		return err
 	}
-	r.cfg.List.Receive(ctx, l.conn, resp.List)
+	if !incremental || len(resp.List) > 0 { // it wakes a task, which each new topic need not
+		r.cfg.List.Receive(ctx, l.conn, resp.List)
+	}
 	r.registered.Store(&version)
 	l.acked, l.ordered, l.master = version.Counter, resp.OrderTopics, Addrs{resp.MasterAddr, resp.HAAddr}
 	return nil

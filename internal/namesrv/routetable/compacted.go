@@ -46,6 +46,9 @@ func (t *Table) KeyedQueues(topic string, stopped func() map[string]int) string 
 func (t *Table) Compacted(name string) map[string]int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+	if len(t.view.compacted) == 0 {
+		return nil
+	}
 	queues := make(map[string]int)
 	for topic := range t.view.compacted {
 		if share := t.topics[topic][name]; share.compacted {
