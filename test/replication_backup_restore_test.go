@@ -163,3 +163,28 @@ func TestARestoredTopicHasARouteAtOnce(t *testing.T) {
 		assert.NoError(t, second(c.Admin().Route(ctx, "T")))
 	})
 }
+
+// The slave's tables are from an earlier epoch than the backup's, so they cannot replace them.
+func TestAMasterWithABackupThatIsNewerThanItsSlavesTablesServesAgain(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: pair(1, pocketmq.BrokerConfig{})})
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
+		fillT(t, c, 0, 10)
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+		commitAtMember(t, c, 0, 2)
+		time.Sleep(time.Minute)
+		require.NoError(t, errors.Join(c.Broker("broker-a", 1).Close(), c.Broker("broker-a", 0).Close(), c.Restart(ctx, "broker-a", 0)))
+		backup := backUp(t, c)
+		require.NoError(t, c.Broker("broker-a", 0).Close())
+		replaceMastersDir(t, c, backup)
+		require.NoError(t, errors.Join(c.Restart(ctx, "broker-a", 0), c.Restart(ctx, "broker-a", 1)))
+		time.Sleep(time.Minute)
+
+		sent, err := producer(t, c, oneTry).Send(ctx, text("T", "next"))
+		require.NoError(t, err)
+		assert.EqualValues(t, 10, sent.QueueOffset)
+		assert.EqualValues(t, 2, committedOn(c, 0, "g"))
+		assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+	})
+}
