@@ -90,10 +90,11 @@ func TestGrowthOfOffsetsOverTCP(t *testing.T) {
 	if !*growthLarge {
 		t.Skip("needs -growth.large")
 	}
-	tenth := make(map[string]uint64)
+	tenth, timings := make(map[string]uint64), pocketmq.DefaultTimings()
+	timings.OffsetPersist = time.Hour // periodic saves would count only in the steps of the longer run
 	for _, n := range []int{50_000, 500_000} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			useManyOffsets(t, n, overTCP(), pocketmq.DefaultTimings(), func(step string, do func()) {
+			useManyOffsets(t, n, overTCP(), timings, func(step string, do func()) {
 				began := time.Now()
 				bytes := bytesAllocatedBy(do)
 				t.Logf("%s: %v, %d MiB allocated", step, time.Since(began).Round(time.Millisecond), bytes>>20)
