@@ -69,8 +69,8 @@ func (c *Cluster) Master(group string) *Broker {
 // waits for the election; after Restart, until it is safe to stop the next member.
 //
 // With Failover the controller must be running and agree. A paused or partitioned
-// member counts with its last known state. Topics and offsets may lag by
-// Timings.SlaveSync.
+// member counts with its last known state. A new slave has saved the topics and offsets.
+// Later changes of them may lag by Timings.SlaveSync.
 //
 // Errors: ErrNotFound for an unknown group; ctx's error, naming the unmet condition;
 // ErrClosed.

@@ -342,3 +342,62 @@ func TestASlaveThatStillCopiesTheTablesIsNotInSyncWithAnEmptyLog(t *testing.T) {
 		assert.NoError(t, second(c.WaitInSync(ctx, "broker-a")))
 	})
 }
+
+// withReplacedSlave returns a group with failover whose broker-a/1 has just joined with an empty directory.
+// Retention has deleted the record of topic T, in which g has offset 7.
+func withReplacedSlave(t *testing.T, slaves int) *pocketmq.Cluster {
+	ctx := t.Context()
+	c := run(t, pocketmq.ClusterConfig{
+		Groups: pair(slaves, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile, Failover: true}),
+		Topics: map[string]int{"filler": 1}, Dir: t.TempDir(),
+	})
+	require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
+	require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+	fillLog(t, c)
+	time.Sleep(time.Hour + pastRetention)
+	fillT(t, c, 0, 10)
+	commitAtMember(t, c, 0, 1)
+	commitAtMember(t, c, 0, 7)
+	require.NoError(t, c.Kill("broker-a", 1))
+	removeFiles(t, c.Broker("broker-a", 1), "*")
+	require.NoError(t, c.Restart(ctx, "broker-a", 1))
+	require.NoError(t, second(c.WaitInSync(ctx, "broker-a")))
+	return c
+}
+
+func TestASlaveThatHasJustJoinedNoticesALostFile(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := withReplacedSlave(t, 2)
+		require.NoError(t, c.Elect(t.Context(), "broker-a", 1))
+		require.NoError(t, c.Kill("broker-a", 1))
+		removeFiles(t, c.Broker("broker-a", 1), "config/topics.json*")
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+		time.Sleep(time.Minute)
+		assert.Equal(t, map[string]time.Duration{"broker-a": -1}, retentionsOf(t, c, "T"))
+	})
+}
+
+func TestASlaveThatHasJustJoinedKeepsTheOffsetsAfterACrash(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := withReplacedSlave(t, 1)
+		time.Sleep(time.Second) // less than the period of saves
+		require.NoError(t, errors.Join(c.Kill("broker-a", 1), c.Kill("broker-a", 0), c.Restart(t.Context(), "broker-a", 1)))
+		time.Sleep(time.Minute)
+		assert.EqualValues(t, 7, committedOn(c, 1, "g"))
+	})
+}
+
+func TestWaitInSyncWaitsForANewSlavesTables(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, _ := keptT(t, 1, pocketmq.AsyncReplication)
+		require.NoError(t, c.Kill("broker-a", 1))
+		removeFiles(t, c.Broker("broker-a", 1), "*")
+		refusal := c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Err: pocketmq.ErrBrokerBusy})
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		assert.ErrorContains(t, second(c.WaitInSync(ctx, "broker-a")), "has not copied the metadata")
+		refusal.Remove()
+		assert.NoError(t, second(c.WaitInSync(t.Context(), "broker-a")))
+	})
+}

@@ -81,6 +81,9 @@ func (g *Group) outOfSync(master *replication.Replica, end int64) string {
 		if !slices.ContainsFunc(slaves, func(s ha.SlaveStatus) bool { return s.ID == r.ID() && s.Connected && s.InSync && s.Acked >= end }) {
 			return fmt.Sprintf("%s is not in sync with %s up to position %d", r.Node(), master.Node(), end)
 		}
+		if r.LacksTables() {
+			return r.Node() + " has not copied the metadata of " + master.Node()
+		}
 	}
 	return g.notElectable(master)
 }

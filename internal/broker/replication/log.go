@@ -87,7 +87,7 @@ func (r *Replica) dispatchedSinceElection() int64 {
 
 // PrepareEmpty is called by ha.Receiver before it acknowledges an empty log.
 func (l replicaLog) PrepareEmpty(ctx context.Context) error {
-	if l.tablesCopied.Load() {
+	if l.tables.Load() != tablesLoaded {
 		return nil
 	}
 	return l.prepareTablesForLog(ctx, nil)

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,16 @@ import (
 
 // firstRetry is the first back-off after a failed metadata sync or registration.
 const firstRetry = 50 * time.Millisecond
+
+// What a slave has done with its tables since its start.
+const (
+	tablesLoaded  = iota
+	tablesRewound // to the start of a new log; see prepareTablesForLog
+	tablesCopied  // from a whole snapshot
+)
+
+// LacksTables reports whether a slave has begun a log, and not saved a whole snapshot since.
+func (r *Replica) LacksTables() bool { return r.tables.Load() == tablesRewound }
 
 // metadataLink is a slave's request connection to its master.
 type metadataLink struct {
@@ -95,9 +106,11 @@ func (r *Replica) prepareTablesForLog(ctx context.Context, queues []store.QueueS
 	if err != nil {
 		return fmt.Errorf("metadata of the master: %w", err)
 	}
-	err = r.meta.Rewind(queues)
-	r.tablesCopied.CompareAndSwap(false, r.Failover() && err == nil) // the copy may have outlasted the connection
-	return err
+	if err := cmp.Or(r.meta.Rewind(queues), r.store().WithReserve(r.Persist)); err != nil {
+		return err
+	}
+	r.tables.Store(tablesRewound)
+	return nil
 }
 
 // masterClientAddr returns where the master serves requests. serving means that it has accepted
@@ -166,15 +179,18 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first 
 	return nil
 }
 
-// noteCopy follows the installation of a whole snapshot. Lost tables are restored once it is saved.
+// noteCopy follows the installation of a whole snapshot. Lost or rewound tables are restored once it is saved.
 func (r *Replica) noteCopy() error {
-	if r.state.saved.Load().LostTables != 0 || r.storage.Written() == 0 {
-		if err := r.store().WithReserve(r.meta.Persist); err != nil {
+	if r.state.saved.Load().LostTables != 0 || r.storage.Written() == 0 || r.LacksTables() {
+		if err := r.store().WithReserve(func() error { return cmp.Or(r.meta.Persist(), r.Persist()) }); err != nil {
 			return err
 		}
 	}
-	r.tablesCopied.Store(true)
-	return r.state.setLost(0, metadata.AllTables)
+	err := r.state.setLost(0, metadata.AllTables)
+	if r.tables.Swap(tablesCopied) == tablesRewound {
+		r.env.Watch.Changed(node.Roles)
+	}
+	return err
 }
 
 // readMasterLog copies the pauses of the master's log, and returns its first position.

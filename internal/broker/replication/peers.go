@@ -111,7 +111,7 @@ func (r *Replica) ReadReplica(ctx context.Context, _ *node.Session, q *protocol.
 	resp := &protocol.ReadReplicaResponse{LastEpoch: r.lastEpoch(), Promised: localEpochs{r.state}.Highest(), Confirmed: log.Confirmed()}
 	resp.First, resp.End = log.Bounds()
 	resp.Pauses, resp.LostTables = r.store().Pauses(), int64(r.state.saved.Load().LostTables)
-	if resp.End == 0 && !r.tablesCopied.Load() { // its directory may be new
+	if resp.End == 0 && r.tables.Load() != tablesCopied { // its directory may be new
 		resp.LostTables = int64(metadata.AllTables)
 	}
 	if q.ProbeDisk {

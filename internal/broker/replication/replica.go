@@ -119,7 +119,7 @@ type Replica struct {
 	announced     atomic.Bool                 // it has tried to register in its current role
 	metaSynced    atomic.Bool                 // it has tried one metadata sync with its current master
 	masterFirst   atomic.Int64                // see MasterFirst
-	tablesCopied  atomic.Bool                 // the tables have been copied from a master since the start
+	tables        atomic.Int32                // tablesLoaded, tablesRewound or tablesCopied
 	noTableSource atomic.Bool                 // the master knew of no slave at its start, or cannot read from its slaves
 	logCopy       atomic.Int32                // noCopy, mayCopy or mustCopy
 	renounced     atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
