@@ -393,11 +393,15 @@ func TestWaitInSyncWaitsForANewSlavesTables(t *testing.T) {
 		require.NoError(t, c.Kill("broker-a", 1))
 		removeFiles(t, c.Broker("broker-a", 1), "*")
 		refusal := c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Err: pocketmq.ErrBrokerBusy})
+		for range 2 { // the second start has a log
+			require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			assert.ErrorContains(t, second(c.WaitInSync(ctx, "broker-a")), "has not copied the metadata")
+			cancel()
+			require.NoError(t, c.Kill("broker-a", 1))
+		}
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		assert.ErrorContains(t, second(c.WaitInSync(ctx, "broker-a")), "has not copied the metadata")
-		refusal.Remove()
+		time.AfterFunc(time.Minute, refusal.Remove)
 		assert.NoError(t, second(c.WaitInSync(t.Context(), "broker-a")))
 	})
 }

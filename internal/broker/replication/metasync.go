@@ -25,8 +25,10 @@ const (
 	tablesCopied  // from a whole snapshot
 )
 
-// LacksTables reports whether a slave has begun a log, and not saved a whole snapshot since.
-func (r *Replica) LacksTables() bool { return r.tables.Load() == tablesRewound }
+// LacksTables reports whether a slave has lost a table or begun a log, and not saved a whole snapshot since.
+func (r *Replica) LacksTables() bool {
+	return r.tables.Load() == tablesRewound || r.state.saved.Load().LostTables != 0
+}
 
 // metadataLink is a slave's request connection to its master.
 type metadataLink struct {
@@ -181,16 +183,14 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first 
 
 // noteCopy follows the installation of a whole snapshot. Lost or rewound tables are restored once it is saved.
 func (r *Replica) noteCopy() error {
-	if r.state.saved.Load().LostTables != 0 || r.storage.Written() == 0 || r.LacksTables() {
+	if r.LacksTables() || r.storage.Written() == 0 {
 		if err := r.store().WithReserve(func() error { return cmp.Or(r.meta.Persist(), r.Persist()) }); err != nil {
 			return err
 		}
+		defer r.env.Watch.Changed(node.Roles)
 	}
-	err := r.state.setLost(0, metadata.AllTables)
-	if r.tables.Swap(tablesCopied) == tablesRewound {
-		r.env.Watch.Changed(node.Roles)
-	}
-	return err
+	r.tables.Store(tablesCopied)
+	return r.state.setLost(0, metadata.AllTables)
 }
 
 // readMasterLog copies the pauses of the master's log, and returns its first position.
