@@ -23,12 +23,13 @@ type DiskFullError struct {
 	Dir       string // the data directory
 	Free, Min int64  // free and required bytes
 	Max       int64  // Config.MaxBytes if the space is that below it, and 0 if it is the disk's
+	Used      int64  // with Max, the size of Dir, which may exceed Max
 }
 
 func (e *DiskFullError) Error() string {
 	if e.Max > 0 {
 		return fmt.Sprintf("store: %v: %s takes %d of at most %d KiB (Config.MaxBytes), and %d KiB must stay free; reads continue",
-			ErrDiskFull, e.Dir, (e.Max-e.Free)>>10, e.Max>>10, e.Min>>10)
+			ErrDiskFull, e.Dir, e.Used>>10, e.Max>>10, e.Min>>10)
 	}
 	return fmt.Sprintf("store: %v: %d MiB free on %s, minimum %d MiB (Config.MinFreeBytes); reads continue; free disk space, and appends resume automatically",
 		ErrDiskFull, e.Free>>20, e.Dir, e.Min>>20)
@@ -200,7 +201,7 @@ func (g *diskGuard) noteFree(free int64, err error) {
 			g.carriesUntil.Store(0)
 		}
 		if full != nil && g.tight.ofDir {
-			full.Max = g.cfg.MaxBytes
+			full.Max, full.Used = g.cfg.MaxBytes, g.dirBytes()
 		}
 	}
 	if before := g.health.full.Swap(full); (before == nil) == (full == nil) {

@@ -121,8 +121,17 @@ func (c *Config) derivedBlocks() uint32 {
 // dirMinFree is for MaxBytes what MinFreeBytes is for the disk.
 func (c *Config) dirMinFree() int64 { return min(c.MaxBytes/headroomShare, DefaultMinFreeBytes) }
 
-// measureDir returns the state of Config.MaxBytes. It counts whole blocks, as the disk does.
-func (g *diskGuard) measureDir() space {
+// roomBytes returns Usage.RoomBytes.
+func (g *diskGuard) roomBytes() int64 {
+	free := g.free.Load()
+	if free == 0 {
+		return -1
+	}
+	return max(free-g.min.Load()-g.pledged.Load(), 0)
+}
+
+// dirBytes returns the size of the directory. It counts whole blocks, as the disk does.
+func (g *diskGuard) dirBytes() int64 {
 	size := g.log.Size() + int64(len(g.log.Files())+2)*fileOverhead
 	_ = filepath.WalkDir(g.cfg.Dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil { // it was removed meanwhile
@@ -136,7 +145,12 @@ func (g *diskGuard) measureDir() space {
 		}
 		return nil
 	})
-	least := g.cfg.dirMinFree()
+	return size
+}
+
+// measureDir returns the state of Config.MaxBytes.
+func (g *diskGuard) measureDir() space {
+	size, least := g.dirBytes(), g.cfg.dirMinFree()
 	wanted := min(trimFactor*least, 2*g.cfg.MaxBytes/headroomShare)
 	return space{free: max(g.cfg.MaxBytes-size-g.reserve.Lent(), 0), min: least, wanted: wanted, ofDir: true}
 }
@@ -161,7 +175,7 @@ func (g *diskGuard) admitLocked(b *Batch, opt AppendOptions) error {
 		floor = needed
 	}
 	if free-g.diskBytes(b) < floor {
-		return &DiskFullError{Dir: g.cfg.Dir, Free: max(free, 0), Min: needed, Max: g.cfg.MaxBytes}
+		return &DiskFullError{Dir: g.cfg.Dir, Free: max(free, 0), Min: needed, Max: g.cfg.MaxBytes, Used: g.cfg.MaxBytes - free}
 	}
 	g.admitted += g.diskBytes(b)
 	return nil

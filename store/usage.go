@@ -13,6 +13,10 @@ type Usage struct {
 	UnsyncedBytes, UndispatchedBytes int64
 	Oldest                           time.Time // store time of the first record; zero if there is none
 	DiskBytes, FreeBytes             int64     // of the file system; 0 = unknown
+	DirBytes                         int64     // of the directory, in whole blocks
+	// RoomBytes is what ordinary appends may still add under the tighter of Config.MaxBytes and the
+	// disk, as of the last measurement. It is -1 if the store watches neither.
+	RoomBytes int64
 
 	// The block cache serves random reads of older files. The counts are since Open.
 	CacheBytes, CacheLimit, CacheHits, CacheMisses int64
@@ -37,6 +41,7 @@ func (s *Store) Usage() Usage {
 	if free := s.guard.diskFree.Load(); free > 0 {
 		u.FreeBytes = free
 	}
+	u.DirBytes, u.RoomBytes = s.guard.dirBytes(), s.guard.roomBytes()
 	return u
 }
 

@@ -28,7 +28,7 @@ func withSentinel(err error) error {
 func (s *Storage) Refusal(err error) string {
 	if full, ok := errors.AsType[*store.DiskFullError](err); ok && full.Max > 0 {
 		return fmt.Sprintf("%s refuses sends: %s takes %d of at most %d KiB (BrokerConfig.MaxBytes), and %d KiB must stay free; reads continue%s",
-			s.cfg.Broker, full.Dir, (full.Max-full.Free)>>10, full.Max>>10, full.Min>>10, s.hooks.Load().WhyFull())
+			s.cfg.Broker, full.Dir, full.Used>>10, full.Max>>10, full.Min>>10, s.hooks.Load().WhyFull())
 	} else if ok {
 		minimum, why := "BrokerConfig.MinFreeBytes", s.hooks.Load().WhyFull()
 		if why != "" && s.cfg.MinFreeBytes == 0 && s.cfg.FreeBytes == nil { // only the default has a pledge
