@@ -48,7 +48,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 		p.add("PriorityRetryPercent is %d, must be 1 to 100, -1 (none) or 0 (the default)", n)
 	}
 	positive(p, "TransactionMaxChecks", &cfg.TransactionMaxChecks, 15)
-	positive(p, "CommitLogFileSize", &cfg.CommitLogFileSize, cfg.checkMaxBytes(p))
+	positive(p, "CommitLogFileSize", &cfg.CommitLogFileSize, cfg.checkLimit(p))
 	if cfg.CommitLogFileSize > 0 && cfg.CommitLogFileSize < minFileSize {
 		p.add("CommitLogFileSize is %d bytes, at least %d are needed", cfg.CommitLogFileSize, minFileSize)
 	}
@@ -88,18 +88,30 @@ func defaultTimingsOf(strict bool) Timings {
 	return t
 }
 
-// checkMaxBytes returns the default of CommitLogFileSize. Only whole files are deleted, so the limit needs many.
-func (cfg *BrokerConfig) checkMaxBytes(p *configErrors) (fileSize int64) {
-	switch defaultOrNone(p, "MaxBytes", cfg.MaxBytes); {
-	case cfg.MaxBytes <= 0:
-	case cfg.MaxBytes < minMaxBytes:
-		p.add("MaxBytes is %d bytes, at least %d are needed", cfg.MaxBytes, minMaxBytes)
-	case cfg.MaxBytes/16 < cfg.CommitLogFileSize:
-		p.add("MaxBytes is %d bytes, less than 16 times CommitLogFileSize: leave that 0", cfg.MaxBytes)
-	default:
-		return min(cfg.MaxBytes/64, defaultFileSize)
+// checkMaxBytes reports whether a value of MaxBytes is valid.
+func checkMaxBytes(p *configErrors, maxBytes int64) bool {
+	defaultOrNone(p, "MaxBytes", maxBytes)
+	tooSmall := maxBytes > 0 && maxBytes < minMaxBytes
+	if tooSmall {
+		p.add("MaxBytes is %d bytes, at least %d are needed", maxBytes, minMaxBytes)
 	}
-	return defaultFileSize
+	return maxBytes >= -1 && !tooSmall
+}
+
+// checkFileCount reports a limit that holds too few files. Only whole files are deleted, so it needs many.
+func checkFileCount(p *configErrors, field string, maxBytes, fileSize int64) {
+	if maxBytes > 0 && maxBytes/16 < fileSize {
+		p.add("%s is %d bytes, less than 16 times CommitLogFileSize: leave that 0", field, maxBytes)
+	}
+}
+
+// checkLimit checks MaxBytes, and returns the default of CommitLogFileSize.
+func (cfg *BrokerConfig) checkLimit(p *configErrors) (fileSize int64) {
+	if !checkMaxBytes(p, cfg.MaxBytes) || cfg.MaxBytes <= 0 {
+		return defaultFileSize
+	}
+	checkFileCount(p, "MaxBytes", cfg.MaxBytes, cfg.CommitLogFileSize)
+	return min(cfg.MaxBytes/64, defaultFileSize)
 }
 
 // checkDurable also sets what Durable implies.

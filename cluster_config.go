@@ -45,6 +45,10 @@ type ClusterConfig struct {
 	Dir string
 	// Durable, with Dir, loses no acknowledged message. It sets BrokerConfig.Durable on every broker.
 	Durable bool
+	// MaxBytes limits the directory of each broker, and is at least 4 MiB [no limit]. It is the
+	// default of BrokerConfig.MaxBytes, also for broker groups that are added later. A group's own
+	// Config.MaxBytes wins, and -1 there means no limit.
+	MaxBytes int64
 
 	// ACL turns on access control at every server: a request is denied unless its account
 	// has permission. Clients need Credentials, also those started through the cluster.
@@ -69,8 +73,8 @@ type BrokerGroup struct {
 	Dirs, HAAddrs []string
 	// Config applies to every member. Name, ID, Cluster, Addr, HAAddr, Dir,
 	// NameServers, Transport, ACL, Credentials, Strict, Durable and OnEvent are set by the cluster and
-	// must be zero. Fields of Timings and Logger, when set, replace the cluster's. Topics and Subscriptions
-	// are added to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
+	// must be zero. MaxBytes, Logger and the fields of Timings, when set, replace the cluster's. Topics and
+	// Subscriptions are added to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
 	Config BrokerConfig
 }
 
@@ -81,6 +85,9 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 	absolute(&p, "Dir", &cfg.Dir)
 	if cfg.Durable && cfg.Dir == "" {
 		p.add("Durable needs Dir, because Close deletes a cluster without one: name a data directory")
+	}
+	if !checkMaxBytes(&p, cfg.MaxBytes) {
+		cfg.MaxBytes = 0 // the broker groups would repeat the error
 	}
 	cfg.checkAccess(&p)
 	cfg.NameServers = cmp.Or(cfg.NameServers, len(cfg.NameServerAddrs), 1)
@@ -173,6 +180,9 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 	if at, err := netip.ParseAddrPort(g.Config.AdvertiseAddr); err == nil && at.Port() != 0 {
 		own.add("Config.AdvertiseAddr %s has a port: members share the host and each listens on its own port, so give only the host", at)
 	}
+	if g.Config.MaxBytes == 0 {
+		checkFileCount(&own, "ClusterConfig.MaxBytes", cfg.MaxBytes, g.Config.CommitLogFileSize)
+	}
 	if len(own.list) == 0 {
 		c := g.Config
 		c.Name, c.Durable = g.Name, cfg.Durable // the cluster's own name is checked once
@@ -192,6 +202,7 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg.Dir = entryOr(g.Dirs, id, datadir.Broker(c.dir, g.Name, id))
 	cfg.NameServers = c.NameServerAddrs()
 	cfg.Transport, cfg.ACL, cfg.Credentials = c.transport, c.cfg.ACL, c.cfg.Credentials
+	cfg.MaxBytes = cmp.Or(cfg.MaxBytes, c.cfg.MaxBytes)
 	cfg.Timings = cfg.Timings.over(c.cfg.Timings)
 	cfg.Logger = c.warnings.Logger(cmp.Or(cfg.Logger, c.log))
 	cfg.Topics = mergeTopics(c.cfg.Topics, cfg.Topics)

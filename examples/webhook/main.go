@@ -43,8 +43,7 @@ func main() {
 
 func start(ctx context.Context, dir, to string, client *http.Client) (*pocketmq.Cluster, http.Handler, error) {
 	c, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{
-		Dir: dir, Durable: true, Topics: map[string]int{"events": 1}, Logger: slog.Default(),
-		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{MaxBytes: 500 << 20}}},
+		Dir: dir, Durable: true, MaxBytes: 500 << 20, Topics: map[string]int{"events": 1}, Logger: slog.Default(),
 	})
 	if err != nil {
 		return nil, nil, err
