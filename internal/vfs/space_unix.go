@@ -19,9 +19,13 @@ func DiskSpace(dir string) (Space, error) {
 		if err != nil {
 			return Space{}, fmt.Errorf("free bytes of %s: %w", dir, err)
 		}
-		size := int64(st.Bsize)
-		return Space{Total: int64(st.Blocks) * size, Used: (int64(st.Blocks) - int64(st.Bfree)) * size, Free: int64(st.Bavail) * size}, nil
+		return spaceOf(&st), nil
 	}
+}
+
+func spaceOf(st *syscall.Statfs_t) Space {
+	size := blockSize(st)
+	return Space{Total: int64(st.Blocks) * size, Used: (int64(st.Blocks) - int64(st.Bfree)) * size, Free: int64(st.Bavail) * size}
 }
 
 // ErrNoSpace is the error of a full disk.
