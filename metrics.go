@@ -118,6 +118,10 @@ type StoreMetrics struct {
 	UnsyncedBytes, UndispatchedBytes int64
 	Oldest                           time.Time // store time of the first record; zero without one
 	DiskBytes, FreeBytes             int64     // of the file system; 0 = unknown
+	DirBytes                         int64     // of the broker's directory, in whole blocks
+	// RoomBytes is what sends may still add, under the tighter of BrokerConfig.MaxBytes and the disk.
+	// It is -1 if the broker watches neither.
+	RoomBytes int64
 
 	// The cache serves random reads of older log files; see BrokerConfig.CacheBytes.
 	CacheBytes, CacheLimit, CacheHits, CacheMisses int64
