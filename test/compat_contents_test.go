@@ -57,21 +57,16 @@ func newFixtureMessage(m *pocketmq.MessageExt) fixtureMessage {
 // contents reads some topics and consumer groups, and all scheduled messages.
 func (f fixture) contents(topics, groups []string) fixtureContents {
 	t, ctx := f.t, f.t.Context()
-	c := fixtureContents{Messages: map[string][]fixtureMessage{}, Settings: map[string]string{}, Offsets: map[string]int64{}}
-	conn := f.dial(f.Master("broker-a"))
-	allTopics, err := conn.GetAllTopicConfig(ctx, &protocol.GetAllTopicConfigRequest{})
-	require.NoError(t, err)
-	for _, topic := range allTopics.Topics {
-		if !slices.Contains(topics, topic.Name) {
+	c := fixtureContents{Messages: map[string][]fixtureMessage{}, Offsets: map[string]int64{}}
+	c.Settings = f.settings("broker-a", topics, groups)
+	for _, topic := range topics {
+		if _, exists := c.Settings["topic "+topic]; !exists {
 			continue
 		}
-		attributes := topic.Attributes.Map()
-		c.Settings["topic "+topic.Name] = fmt.Sprintf("queues=%d/%d order=%t retention=%s cleanup=%s type=%s", topic.ReadQueues, topic.WriteQueues,
-			topic.Order, attributes["retention.ms"], attributes["cleanup.policy"], attributes["message.type"])
-		for _, m := range mqtest.Messages(t, f.Cluster, topic.Name) {
-			c.Messages[topic.Name] = append(c.Messages[topic.Name], newFixtureMessage(m))
+		for _, m := range mqtest.Messages(t, f.Cluster, topic) {
+			c.Messages[topic] = append(c.Messages[topic], newFixtureMessage(m))
 		}
-		slices.SortFunc(c.Messages[topic.Name], func(a, b fixtureMessage) int {
+		slices.SortFunc(c.Messages[topic], func(a, b fixtureMessage) int {
 			return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Offset, b.Offset))
 		})
 	}
@@ -82,25 +77,45 @@ func (f fixture) contents(topics, groups []string) fixtureContents {
 		c.Scheduled = append(c.Scheduled, m)
 	}
 	slices.SortFunc(c.Scheduled, byFixtureBody)
-	allGroups, err := conn.GetAllGroupConfig(ctx, &protocol.GetAllGroupConfigRequest{})
-	require.NoError(t, err)
-	for _, g := range allGroups.Groups {
-		if !slices.Contains(groups, g.Name) {
+	for _, group := range groups {
+		if _, exists := c.Settings["group "+group]; !exists {
 			continue
 		}
-		c.Settings["group "+g.Name] = fmt.Sprintf("broadcast=%t fifo=%t retries=%d retryQueues=%d",
-			g.ConsumeBroadcastEnable, g.ConsumeMessageOrderly, g.RetryMaxTimes, g.RetryQueues)
 		for topic := range c.Messages {
-			offsets, err := f.Admin().Offsets(ctx, g.Name, topic)
+			offsets, err := f.Admin().Offsets(ctx, group, topic)
 			require.NoError(t, err)
 			for q, offset := range offsets {
 				if offset > 0 {
-					c.Offsets[fmt.Sprint(g.Name, " ", topic, " ", q.QueueID)] = offset
+					c.Offsets[fmt.Sprint(group, " ", topic, " ", q.QueueID)] = offset
 				}
 			}
 		}
 	}
 	return c
+}
+
+// settings describes those of some topics and consumer groups that a broker group has.
+func (f fixture) settings(broker string, topics, groups []string) map[string]string {
+	t, ctx := f.t, f.t.Context()
+	conn, settings := f.dial(f.Master(broker)), map[string]string{}
+	allTopics, err := conn.GetAllTopicConfig(ctx, &protocol.GetAllTopicConfigRequest{})
+	require.NoError(t, err)
+	for _, topic := range allTopics.Topics {
+		if slices.Contains(topics, topic.Name) {
+			attributes := topic.Attributes.Map()
+			settings["topic "+topic.Name] = fmt.Sprintf("queues=%d/%d order=%t retention=%s cleanup=%s type=%s", topic.ReadQueues, topic.WriteQueues,
+				topic.Order, attributes["retention.ms"], attributes["cleanup.policy"], attributes["message.type"])
+		}
+	}
+	allGroups, err := conn.GetAllGroupConfig(ctx, &protocol.GetAllGroupConfigRequest{})
+	require.NoError(t, err)
+	for _, g := range allGroups.Groups {
+		if slices.Contains(groups, g.Name) {
+			settings["group "+g.Name] = fmt.Sprintf("broadcast=%t fifo=%t retries=%d retryQueues=%d",
+				g.ConsumeBroadcastEnable, g.ConsumeMessageOrderly, g.RetryMaxTimes, g.RetryQueues)
+		}
+	}
+	return settings
 }
 
 func byFixtureBody(a, b fixtureMessage) int { return strings.Compare(string(a.Body), string(b.Body)) }

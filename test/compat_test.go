@@ -77,6 +77,14 @@ func fixtureKinds() []fixtureKind {
 			if ending != "backup" && !group.Config.Failover { // a cluster has one file of accounts, and a backup none
 				kinds = append(kinds, fixtureKind{name + "-accounts-" + ending, 4, group, endedBy(writeAccounts, end), verifyAccounts})
 			}
+			if ending != "backup" {
+				kinds = append(kinds, fixtureKind{name + "-retries-" + ending, 5, group, withContents(writeTwice(writeRetries), nil, nil, end), verifyRetries})
+			}
+			if ending != "backup" && !group.Config.Failover {
+				kinds = append(kinds,
+					fixtureKind{name + "-deferred-" + ending, 5, group, endedBy(writeDeferred, end), verifyDeferred},
+					fixtureKind{name + "-outage-" + ending, 5, pocketmq.BrokerGroup{Name: group.Name}, writeOutage(end), verifyOutage})
+			}
 			group.Config.Retention = movedRetention
 			keeping := group
 			keeping.Config.KeepUnconsumed = true
@@ -85,7 +93,9 @@ func fixtureKinds() []fixtureKind {
 				fixtureKind{name + "-retention-" + ending, 3, group, withContents(writeRetention, retentionTopics, nil, end), verifyRetention})
 			if ending != "backup" {
 				subscriptions := withContents(writeSubscriptions, subscribedTopics, []string{"billing", "mover"}, end)
+				deadLetters := withContents(writeTwice(writeDeadLetters), []string{"%DLQ%workers"}, nil, end)
 				kinds = append(kinds,
+					fixtureKind{name + "-deadletters-" + ending, 5, keeping, deadLetters, verifyDeadLetters},
 					fixtureKind{name + "-subscriptions-" + ending, 4, keeping, subscriptions, verifySubscriptions},
 					fixtureKind{name + "-restored-" + ending, 4, group, withContents(writeRestored, []string{"orders"}, nil, end), verifyRestored})
 			}
@@ -334,10 +344,12 @@ func (f fixture) reopenAfter(pause time.Duration, dir string, group pocketmq.Bro
 	return f
 }
 
-// kill stops all brokers as a crash would.
+// kill stops all running brokers as a crash would.
 func (f fixture) kill() {
 	for b := range f.Brokers() {
-		require.NoError(f.t, f.Kill(b.Name(), b.ID()))
+		if b.Metrics().Running {
+			require.NoError(f.t, f.Kill(b.Name(), b.ID()))
+		}
 	}
 }
 
