@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Histogram is a snapshot of a distribution of durations.
@@ -118,9 +119,11 @@ type StoreMetrics struct {
 	UnsyncedBytes, UndispatchedBytes int64
 	Oldest                           time.Time // store time of the first record; zero without one
 	DiskBytes, FreeBytes             int64     // of the file system; 0 = unknown
-	DirBytes                         int64     // of the broker's directory, in whole blocks
-	// RoomBytes is what sends may still add, under the tighter of BrokerConfig.MaxBytes and the disk.
-	// It is -1 if the broker watches neither.
+
+	DirBytes int64 // size of the broker's directory, which may exceed a lowered MaxBytes
+	MaxBytes int64 // BrokerConfig.MaxBytes; 0 = no limit
+	// RoomBytes is what sends may still add, under the tighter of MaxBytes and the disk. It is -1 if
+	// the broker watches neither. BrokerStatus.Reason explains why a full broker refuses sends.
 	RoomBytes int64
 
 	// The cache serves random reads of older log files; see BrokerConfig.CacheBytes.
@@ -190,7 +193,8 @@ func (b *Broker) Metrics() BrokerMetrics {
 	m.Started, m.Status, m.Perm = s.Began, b.status(run), Perm(run.Perm())
 	m.In, m.Out = Traffic(s.In.Traffic(s.Began, now)), Traffic(s.Out.Traffic(s.Began, now))
 	m.Status.PutRate, m.Status.GetRate = m.In.Rate, m.Out.Rate
-	m.Requests, m.ReadTime, m.Store = requestMetrics(s.Requests), Histogram(s.ReadTime.Snapshot()), StoreMetrics(run.Storage().Store().Usage())
+	m.Requests, m.ReadTime = requestMetrics(s.Requests), Histogram(s.ReadTime.Snapshot())
+	m.Store = storeMetrics(run.Storage().Store().Usage(), b.cfg.MaxBytes)
 	for _, level := range backlog.Levels {
 		m.PendingDelayed += level.End - level.Next
 	}
@@ -226,6 +230,14 @@ func (c *Cluster) instances() (all []*broker.Broker) {
 		all = append(all, b.run.Load())
 	}
 	return all
+}
+
+func storeMetrics(u store.Usage, maxBytes int64) StoreMetrics {
+	return StoreMetrics{
+		LogBytes: u.LogBytes, UnsyncedBytes: u.UnsyncedBytes, UndispatchedBytes: u.UndispatchedBytes, Oldest: u.Oldest,
+		DiskBytes: u.DiskBytes, FreeBytes: u.FreeBytes, DirBytes: u.DirBytes, MaxBytes: max(maxBytes, 0), RoomBytes: u.RoomBytes,
+		CacheBytes: u.CacheBytes, CacheLimit: u.CacheLimit, CacheHits: u.CacheHits, CacheMisses: u.CacheMisses,
+	}
 }
 
 func topicMetrics(s *stats.Stats, backlog stats.Backlog, now time.Time) (list []TopicMetrics) {

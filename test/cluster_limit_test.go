@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -58,4 +59,39 @@ func TestClusterMaxBytesErrorsNameTheFieldThatWasSet(t *testing.T) {
 		require.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 		assert.EqualError(t, err, "invalid ClusterConfig: "+want)
 	}
+}
+
+func TestAFullBrokerReportsItsSpaceAndItsReason(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 4 << 20
+		c := mqtest.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, MaxBytes: limit, Topics: map[string]int{"T": 1}})
+		b := c.Master("broker-a")
+		empty := b.Metrics().Store
+		assert.EqualValues(t, limit, empty.MaxBytes)
+		assert.Greater(t, empty.RoomBytes, int64(limit/2))
+		assert.LessOrEqual(t, empty.DirBytes+empty.RoomBytes, int64(limit))
+
+		p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{CompressOver: -1})
+		require.NoError(t, err)
+		for err == nil {
+			time.Sleep(time.Second)
+			_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 32<<10)})
+		}
+		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+
+		full, reason := b.Metrics().Store, b.Status().Reason
+		assert.Greater(t, full.DirBytes, int64(limit/2))
+		assert.Zero(t, full.RoomBytes)
+		assert.Contains(t, reason, "topic T")
+		assert.ErrorContains(t, err, reason)
+	})
+}
+
+func TestABrokerWithoutALimitReportsNone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := mqtest.Run(t, pocketmq.ClusterConfig{MaxBytes: -1}).Master("broker-a").Metrics().Store
+		assert.Equal(t, []int64{0, -1}, []int64{s.MaxBytes, s.RoomBytes})
+	})
 }

@@ -517,3 +517,21 @@ func TestCommandsWarnThatTheyLeaveOutAStoppedBrokerGroup(t *testing.T) {
 		o.ok("group reset billing orders --to first")
 	})
 }
+
+func TestBrokerStatsShowWhyABrokerIsFull(t *testing.T) {
+	cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, MaxBytes: 4 << 20, Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}
+	operating(t, cfg, func(o *operator) {
+		assert.Regexp(o, `DIRECTORY +LIMIT +ROOM\n.* [\d.]+ [KM]iB +4\.0 MiB +[23]\.\d MiB\n$`, o.ok("broker stats"))
+
+		p, err := o.c.StartProducer(o.Context(), pocketmq.ProducerConfig{CompressOver: -1})
+		require.NoError(o, err)
+		for err == nil {
+			time.Sleep(time.Second)
+			_, err = p.Send(o.Context(), &pocketmq.Message{Topic: "orders", Body: make([]byte, 32<<10)})
+		}
+		require.ErrorIs(o, err, pocketmq.ErrDiskFull)
+		out := o.ok("broker stats")
+		assert.Regexp(o, ` [23]\.\d MiB +4\.0 MiB +0 B\n\nbroker-a.* refuses sends: .*topic orders`, out)
+		assert.NotContains(o, out, "Config.")
+	})
+}

@@ -322,3 +322,33 @@ func TestTheDemoCatchesUpWithAnotherConsumer(t *testing.T) {
 		a.call(404, "POST", "groups/other/add-consumer", "")
 	})
 }
+
+// fillBroker starts a broker with a limit of 4 MiB, and sends until it refuses.
+func fillBroker(t *testing.T) *pocketmq.Cluster {
+	c := mqtest.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, MaxBytes: 4 << 20, Topics: map[string]int{"orders": 1}})
+	p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{CompressOver: -1})
+	require.NoError(t, err)
+	for err == nil {
+		_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "orders", Body: make([]byte, 32<<10)})
+	}
+	require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+	return c
+}
+
+func TestTheOverviewShowsWhyABrokerIsFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fillBroker(t)
+		time.Sleep(time.Minute) // the broker measures its directory
+		h, err := console.New(c, console.Config{})
+		require.NoError(t, err)
+		got := fetch[struct {
+			Brokers []struct {
+				Problem string
+				Space   map[string]int64
+			}
+		}](api{t, h}, "overview").Brokers[0]
+		size := c.Master("broker-a").Metrics().Store.DirBytes
+		assert.Equal(t, map[string]int64{"dirBytes": size, "maxBytes": 4 << 20, "roomBytes": 0}, got.Space)
+		assert.Contains(t, got.Problem, "topic orders")
+	})
+}

@@ -75,10 +75,18 @@ type broker struct {
 	Scheduled int64        `json:"scheduled"`
 	Replica   *replication `json:"replication,omitempty"` // as the group's master sees it
 	Kept      []kept       `json:"kept,omitempty"`
+	Space     *space       `json:"space,omitempty"` // nil while the broker is stopped
 
 	WritesDisabled bool     `json:"writesDisabled,omitempty"` // a master that the routes do not offer to producers
 	Replaced       bool     `json:"replaced,omitempty"`       // a master that has not learned of its successor
 	CutFrom        []string `json:"cutFrom,omitempty"`
+}
+
+// space has the fields of pocketmq.StoreMetrics.
+type space struct {
+	DirBytes  int64 `json:"dirBytes"`
+	MaxBytes  int64 `json:"maxBytes"`
+	RoomBytes int64 `json:"roomBytes"`
 }
 
 type kept struct {
@@ -229,6 +237,9 @@ func (c *Console) describe(b *pocketmq.Broker, m pocketmq.BrokerMetrics) broker 
 	}
 	for _, k := range st.Kept {
 		d.Kept = append(d.Kept, kept(k))
+	}
+	if m.Running {
+		d.Space = &space{DirBytes: m.Store.DirBytes, MaxBytes: m.Store.MaxBytes, RoomBytes: m.Store.RoomBytes}
 	}
 	switch {
 	case !m.Running:

@@ -142,6 +142,14 @@ func TestBrowserMarksDisabledWritesAndCutLinks(t *testing.T) {
 	b.see("tr", "no: writes are disabled")
 }
 
+func TestBrowserShowsAFullBroker(t *testing.T) {
+	b := openBrowser(t)
+	b.open(serve(t, fillBroker(t), console.Config{}) + "/")
+	b.click("nav", "Brokers")
+	b.see("[data-key=space] tr", "4.0 MiB")
+	b.see("[data-key=space] .banner", "topic orders")
+}
+
 func TestBrowserShowsATrace(t *testing.T) {
 	b := openBrowser(t)
 	c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, msgtrace.DefaultTopic: 1}})

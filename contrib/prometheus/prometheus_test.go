@@ -58,6 +58,7 @@ func TestAScrapeEqualsKnownTraffic(t *testing.T) {
 		ctx := t.Context()
 		c := mqtest.Run(t, pocketmq.ClusterConfig{
 			NameServers: 2, Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 1}}, Topics: map[string]int{"orders": 1},
+			MaxBytes: 1 << 30,
 		})
 		p, err := c.StartProducer(ctx, pocketmq.ProducerConfig{Group: "shop"})
 		require.NoError(t, err)
@@ -165,5 +166,18 @@ func TestTheHandlerFollowsTheMembersOfTheCluster(t *testing.T) {
 		got = scrape(t, promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 		assert.Equal(t, []float64{1, 1}, got.values("pocketmq_up"))
 		assert.Equal(t, []float64{1}, got.values("pocketmq_namesrv_expirations_total"))
+	})
+}
+
+func TestAScrapeShowsTheRoomUnderTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := mqtest.Run(t, pocketmq.ClusterConfig{
+			Groups: []pocketmq.BrokerGroup{{Name: "limited", Config: pocketmq.BrokerConfig{MaxBytes: 4 << 20}}, {Name: "unlimited"}},
+		})
+		synctest.Wait()
+		p, want := scrape(t, prometheus.Handler(c)), c.Master("limited").Metrics().Store
+		assert.Equal(t, []float64{float64(want.DirBytes)}, p.values("pocketmq_store_size_bytes", `node_id="limited"`))
+		assert.Equal(t, []float64{4 << 20}, p.values("pocketmq_store_limit_bytes"), "a broker without a limit has no sample")
+		assert.Equal(t, []float64{float64(want.RoomBytes)}, p.values("pocketmq_store_room_bytes"))
 	})
 }

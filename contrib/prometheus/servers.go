@@ -73,6 +73,15 @@ func storage(out sink, m pocketmq.BrokerMetrics) {
 	out.gauge("pocketmq_store_cache_limit_bytes", "Limit of the block cache.", float64(s.CacheLimit))
 	out.counter("pocketmq_store_cache_hits_total", "Random reads of older files that the cache served.", s.CacheHits)
 	out.counter("pocketmq_store_cache_misses_total", "Random reads of older files that went to the disk.", s.CacheMisses)
+	if s.DirBytes > 0 {
+		out.gauge("pocketmq_store_size_bytes", "Size of the data directory.", float64(s.DirBytes))
+	}
+	if s.MaxBytes > 0 {
+		out.gauge("pocketmq_store_limit_bytes", "Limit of the data directory.", float64(s.MaxBytes))
+	}
+	if s.RoomBytes >= 0 {
+		out.gauge("pocketmq_store_room_bytes", "Bytes that sends may still add, under the limit and on the disk.", float64(s.RoomBytes))
+	}
 	if s.DiskBytes > 0 {
 		out.gauge("pocketmq_disk_size_bytes", "Size of the file system of the data directory.", float64(s.DiskBytes))
 		out.gauge("pocketmq_disk_free_bytes", "Free space on the file system of the data directory.", float64(s.FreeBytes))

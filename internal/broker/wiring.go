@@ -222,7 +222,7 @@ func (b *Broker) wireFeatures() {
 		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats, Registered: b.registrar.Registered,
 		CheckBinding: b.lite.CheckBinding,
 		Addr:         b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner,
-		Backlog: b.Backlog, Kept: b.retention.Describe,
+		Backlog: b.Backlog, Kept: b.retention.Describe, MaxBytes: cfg.Store.MaxBytes,
 		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite), IsDeleted: deleted.Has, FirstUndeleted: deleted.First, Snapshots: &b.snapshots,
 	})
 	b.compact = compact.New(b.env, b.mux, compact.Config{

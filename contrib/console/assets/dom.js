@@ -81,6 +81,13 @@ export function byId(id) {
 export const noNumber = NaN;
 /** @param {number | null} n */
 export const count = n => (n === null ? tr('unknown') : Number.isNaN(n) ? tr('none') : Math.round(n).toLocaleString('en'));
+/** @param {number} bytes */
+export function byteSize(bytes) {
+  const units = ['KiB', 'MiB', 'GiB', 'TiB'];
+  const power = Math.min(Math.floor(Math.log2(bytes) / 10), units.length);
+  const unit = units[power - 1];
+  return unit ? `${(bytes / 1024 ** power).toFixed(1)} ${unit}` : `${bytes} B`;
+}
 /** @param {string | number} t */
 export const clock = t => new Date(t).toLocaleTimeString('sv');
 /** @param {string | undefined} t */

@@ -1124,9 +1124,18 @@ components:
         scheduled: {type: integer, format: int64}
         replication: {$ref: "#/components/schemas/Replication"}
         kept: {type: array, items: {$ref: "#/components/schemas/Kept"}}
+        space: {$ref: "#/components/schemas/Space"}
         writesDisabled: {type: boolean, description: The routes do not offer this master to producers.}
         replaced: {type: boolean, description: This master has not learned of its successor.}
         cutFrom: {type: array, items: {type: string}, description: The other ends of its links that this API or a lesson has cut.}
+    Space:
+      description: The data directory of a running broker.
+      type: object
+      required: [dirBytes, maxBytes, roomBytes]
+      properties:
+        dirBytes: {type: integer, format: int64}
+        maxBytes: {type: integer, format: int64, description: The limit of the directory. 0 means none.}
+        roomBytes: {type: integer, format: int64, description: What sends may still add. -1 means that the broker watches no limit and no disk.}
     Kept:
       description: Unconsumed messages or dead letters that retention spares.
       type: object

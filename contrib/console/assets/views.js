@@ -3,7 +3,7 @@
 
 import {cached, call} from './api.js';
 import {chart} from './charts.js';
-import {action, count, el, link, moment, noNumber, queueName, reason, table, warning} from './dom.js';
+import {action, byteSize, count, el, link, moment, noNumber, queueName, reason, table, warning} from './dom.js';
 import {eventList, eventsPage} from './events.js';
 import {tr} from './language.js';
 import {lessonsPage} from './lessons.js';
@@ -55,6 +55,22 @@ function keptTable(s, keep) {
   return rows.length > 0 && el('div', {'data-key': 'kept'}, heading(tr('Kept from retention until consumed')),
     table([tr('Group'), tr('Topic'), tr('Broker group'), tr('Messages')], rows.slice(0, pageRows)
       .map(k => [k.group ? link('groups', k.group) : tr('the first to subscribe'), link('topics', k.topic), k.broker, k.messages]), ''));
+}
+
+/**
+ * Shows each running broker's directory, and why a master refuses sends.
+ * @param {State} s
+ */
+function spaceTable(s) {
+  const rows = s.now.brokers.flatMap(({group, id, space}) => (space ? [[
+    `${group}/${id}`,
+    byteSize(space.dirBytes),
+    space.maxBytes > 0 ? byteSize(space.maxBytes) : tr('none'),
+    space.roomBytes >= 0 ? byteSize(space.roomBytes) : tr('unknown'),
+  ]] : []));
+  const refusals = s.now.brokers.map(b => b.role === 'master' && b.problem && warning(`${b.group}/${b.id}: ${b.problem}`));
+  return rows.length > 0 && el('div', {'data-key': 'space'}, heading(tr('Disk space')),
+    table([tr('Broker'), tr('Size'), tr('Limit'), tr('Room for sends')], rows, ''), refusals);
 }
 
 /**
@@ -206,7 +222,7 @@ export const pages = {
     if (!name) {
       return [heading(tr('Brokers')), table([tr('Broker'), tr('State'), tr('Role'), tr('Writable'), tr('Address'), tr('Scheduled')],
         s.now.brokers.map(b => [link('brokers', `${b.group}/${b.id}`), stateOf(b.state), roleOf(b),
-          b.writesDisabled ? tr('no: writes are disabled') : yesNo(b.writable), b.addr, b.scheduled]), ''), keptTable(s, () => true)];
+          b.writesDisabled ? tr('no: writes are disabled') : yesNo(b.writable), b.addr, b.scheduled]), ''), spaceTable(s), keptTable(s, () => true)];
     }
     /** @type {Schemas['BrokerSettings']} */
     const {settings} = await cached(`brokers/${name.split('/').map(escape).join('/')}/settings`, settingsMaxAgeMs);

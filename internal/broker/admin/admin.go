@@ -23,6 +23,7 @@ type Handlers struct {
 	Env       node.Env
 	Addr      string // that clients dial
 	Dir       string // of the store
+	MaxBytes  int64  // the limit of Dir; 0 or less = none
 	Access    *access.Policy
 	Accounts  access.Editor
 	Settings  *settings.Table

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // runtimeInfo has RocketMQ's keys and formats. rocketmq-exporter fails if one is missing.
@@ -126,6 +128,23 @@ func (h *Handlers) addStore(r runtimeInfo) {
 	r.float("commitLogDiskRatio", used)
 	r.float("consumeQueueDiskRatio", used)
 	r.int("earliestMessageTimeStamp", oldest)
+	h.addSpace(r, u)
+}
+
+// addSpace adds PocketMQ's own figures of the directory. It omits those that do not apply.
+func (h *Handlers) addSpace(r runtimeInfo, u store.Usage) {
+	if u.DirBytes > 0 {
+		r.int("dirBytes", u.DirBytes)
+	}
+	if h.MaxBytes > 0 {
+		r.int("maxBytes", h.MaxBytes)
+	}
+	if u.RoomBytes >= 0 {
+		r.int("roomBytes", u.RoomBytes)
+	}
+	if err := h.Storage.Err(); errors.Is(err, store.ErrDiskFull) {
+		r["diskFull"] = h.Storage.Refusal(err)
+	}
 }
 
 func (h *Handlers) addBacklog(r runtimeInfo, now time.Time) {

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
@@ -208,14 +210,17 @@ type BrokerStatsView struct {
 func brokerStatsCommand(f *ClientFlags) *cobra.Command {
 	return f.Command(&cobra.Command{
 		Use: "stats", Short: "show each broker's rates and disk use", Args: command.WantArgs(), Example: "  pocketmq broker stats",
-		Long: "Shows each broker's messages per second, disk use and oldest message. --json adds\nall figures of mqadmin brokerStatus.",
+		Long: "Shows each broker's messages per second, disk use and oldest message, the size and\n" +
+			"limit of its directory, and the room for sends. A full broker adds why it refuses\n" +
+			"them. --json adds all figures of mqadmin brokerStatus.",
 	}, func(ctx context.Context, s *Session, _ []string) error {
 		all, err := s.Admin.BrokerStats(ctx)
 		if err != nil {
 			return err
 		}
 		var errs []error
-		views, t := []BrokerStatsView{}, format.NewTable("BROKER | ID | VERSION | STARTED | IN/S | OUT/S | DISK | OLDEST MESSAGE")
+		views, t := []BrokerStatsView{}, format.NewTable("BROKER | ID | VERSION | STARTED | IN/S | OUT/S | DISK | OLDEST MESSAGE | DIRECTORY | LIMIT | ROOM")
+		tables := []*format.Table{t}
 		for _, b := range all {
 			if b.Err != nil {
 				errs = append(errs, fmt.Errorf("broker %s %d: %w", b.Name, b.ID, b.Err))
@@ -226,8 +231,21 @@ func brokerStatsCommand(f *ClientFlags) *cobra.Command {
 				disk = fmt.Sprintf("%.0f%%", 100*b.DiskUsed)
 			}
 			views = append(views, BrokerStatsView{b.Name, b.ID, b.Addr, b.Version, b.Started.UTC(), b.PutRate, b.GetRate, b.DiskUsed, b.Oldest.UTC(), b.Values})
-			t.Add(b.Name, b.ID, b.Version, b.Started, fmt.Sprintf("%.1f", b.PutRate), fmt.Sprintf("%.1f", b.GetRate), disk, b.Oldest)
+			t.Add(b.Name, b.ID, b.Version, b.Started, fmt.Sprintf("%.1f", b.PutRate), fmt.Sprintf("%.1f", b.GetRate), disk, b.Oldest,
+				sizeCell(b.Values["dirBytes"]), sizeCell(b.Values["maxBytes"]), sizeCell(b.Values["roomBytes"]))
+			if reason := b.Values["diskFull"]; reason != "" {
+				tables = append(tables, format.NewTable("").Add(advice.WithoutGo(reason)))
+			}
 		}
-		return errors.Join(append(errs, s.Show(views, t))...)
+		return errors.Join(append(errs, s.Show(views, tables...))...)
 	})
+}
+
+// sizeCell formats a figure in bytes, or returns "" if the broker does not report it.
+func sizeCell(figure string) string {
+	n, err := strconv.ParseInt(figure, 10, 64)
+	if err != nil {
+		return ""
+	}
+	return format.Size(n)
 }
