@@ -118,7 +118,9 @@ type ConsumerConfig struct {
 	// Queue is in %RETRY%group, and ReconsumeTimes counts its failures.
 	//
 	// The committed offset passes a failed message only once a broker has acknowledged the
-	// send-back. Until then the message is redelivered locally every 5 s.
+	// send-back. While the broker is full, the consumer repeats the send-back and not the
+	// Handler. So it does for a DeadLetter after any refusal. Otherwise, as without a master,
+	// the message is redelivered locally every 5 s.
 	//
 	// Close cancels ctx. Messages that fail after that stay unfinished: they are redelivered
 	// and use up no attempt.

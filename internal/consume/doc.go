@@ -17,6 +17,7 @@
 //	puller        fills each queue's processQueue             pull.go, seek.go, incarnation.go, corrupt.go
 //	popper        pops and acknowledges                       pop.go, pop_*.go
 //	redelivery    sends failed messages back                  sendback.go, retry.go, overdue.go
+//	outcomeWaiter repeats the outcomes that a broker refuses  outcomes.go
 //	decoder       decodes records, reports unreadable ones    unreadable.go
 //	committer     commits offsets                             offsets.go, localoffsets.go
 //	queueLocks    locks an orderly consumer's queues          locks.go
@@ -28,7 +29,7 @@
 //	broker ── long poll ──> processQueue ── ready list ──> worker ──> Handler
 //	  ▲  ▲                    │  ▲  ▲                                  │  │
 //	  │  └─ commit offset ────┘  │  └──────── nil: finished ───────────┘  │
-//	  │                          │ accepted: finished; else local retry   │
+//	  │                          │ accepted: finished; else it waits      │
 //	  └──────────────────── send-back, or send to %RETRY% <───── error ───┘
 //
 // Every member of a clustering group also consumes the group's retry topic. The broker tracks
@@ -40,6 +41,8 @@
 //     of the queue, or the end of what was received. It is sent every OffsetPersist, with every
 //     pull, when the queue is dropped, and at the end. The last commit also lists the unfinished
 //     messages with their failures, so the next consumer repeats no others.
+//   - If a broker lacks space for the outcome of a handler, the request is repeated and the handler is
+//     not. That holds for a dead letter after any refusal, and lasts while the member has the message.
 //   - Deliveries are numbered, so a handler that returns after its timeout cannot finish a later
 //     delivery of the message.
 //   - A queue is not taken again while its old handlers run. A queue that is taken again queries
@@ -71,6 +74,7 @@
 //   - Concurrency workers, and one goroutine per ConsumeDirectly. Each exits when its handler has
 //     returned after halt.
 //   - Up to Concurrency senders per broker group while send-backs are pending.
+//   - One goroutine per held queue whose outcomes wait.
 //   - One goroutine per pop of a Receive, and per POP result that waits for a master. A renewal
 //     runs on a timer, and the worker of its batch waits for it. So do acknowledgements that have
 //     waited too long for a shared request.

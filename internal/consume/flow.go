@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"time"
 	"unsafe"
 
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -35,6 +36,9 @@ type flow struct {
 // largest response, and does not long-poll. The long poll of a queue that has caught up
 // reserves nothing, and its response is discarded if it does not fit.
 //
+// Messages that wait for a full broker may fill the budget, and only other messages can free that
+// broker. Meanwhile an empty queue may therefore pull one batch beyond the budget.
+//
 // Invariant: reserved is the sum of flow.reserved, and inLine the total length of lines.
 type flowControl struct {
 	shared
@@ -45,6 +49,7 @@ type flowControl struct {
 	recordSize int64 // average of the last response with records
 	inLine     int
 	lines      map[string]*pullLine // by broker group, so that an unresponsive one stops no other
+	fullUntil  time.Time            // a broker lacks space for a send-back; zero if none ever has
 }
 
 // pullLine holds the queues of one broker group that wait for the budget.
@@ -99,6 +104,27 @@ func (fc *flowControl) hasRoomLocked(h *heldQueue) bool {
 		(cfg.Orderly || p.span() <= cfg.MaxSpan)
 }
 
+// noteFullBroker follows a send-back that was refused for lack of space.
+func (fc *flowControl) noteFullBroker() {
+	var wake []*heldQueue
+	now := time.Now()
+	fc.table.mu.Lock()
+	begins := !now.Before(fc.fullUntil)
+	fc.fullUntil = now.Add(spaceProbe + sendBackTimeout)
+	if begins {
+		for _, h := range fc.table.held {
+			wake = fc.roomLocked(wake, h)
+		}
+	}
+	fc.table.mu.Unlock()
+	signalRoom(wake)
+}
+
+// exemptLocked reports whether h may pull although the limits of all queues together are reached.
+func (fc *flowControl) exemptLocked(h *heldQueue) bool {
+	return !fc.fullUntil.IsZero() && h.pq.count == 0 && time.Now().Before(fc.fullUntil)
+}
+
 // fullLocked reports whether the limits of all queues together are reached.
 func (fc *flowControl) fullLocked() bool {
 	cfg := fc.cfg
@@ -144,7 +170,14 @@ func (fc *flowControl) grantLocked(h *heldQueue, line *pullLine) {
 // lookForRoomLocked reports whether the waiting pull loop of h may pull, and if so ends its wait.
 // Otherwise h is checked again when it frees memory, or at its turn in the line.
 func (fc *flowControl) lookForRoomLocked(h *heldQueue) bool {
-	if !fc.hasRoomLocked(h) || h.inLine {
+	if !fc.hasRoomLocked(h) {
+		return false
+	}
+	if fc.exemptLocked(h) {
+		h.waiting = false
+		return true
+	}
+	if h.inLine {
 		return false
 	}
 	if h.reserved > 0 || (h.caughtUp || !fc.reservesLocked()) && !fc.fullLocked() {
@@ -202,7 +235,7 @@ func (fc *flowControl) admitResponse(h *heldQueue, size int64) bool {
 	if h.reserved == 0 {
 		used += fc.reserved
 	}
-	if used-fc.cfg.MaxCachedTotal > fc.cfg.MaxCachedTotal/4 {
+	if used-fc.cfg.MaxCachedTotal > fc.cfg.MaxCachedTotal/4 && !fc.exemptLocked(h) {
 		return false
 	}
 	fc.reserved += size - h.reserved // until it is cached

@@ -414,3 +414,12 @@ func (cm *committer) commitNow(ctx context.Context, h *heldQueue) {
 		cm.log.Warn("offset not committed, trying again later", "queue", h.queue, "error", err)
 	}
 }
+
+// commitProgress commits h if it is still held and its offset has moved, and reports whether the
+// broker has got a new offset. The loop repeats a commit that fails, and logs it.
+func (cm *committer) commitProgress(ctx context.Context, h *heldQueue) bool {
+	cm.table.mu.Lock()
+	moved := !h.pq.gone && h.commitLocked() != h.committed
+	cm.table.mu.Unlock()
+	return moved && cm.commit(ctx, h) == nil
+}

@@ -77,13 +77,13 @@ func (t taken) retries(q message.Queue) int {
 
 // deadLetterLeading stores the claim's dead messages as dead letters. They are at its front,
 // because no later message has failed more often. It stops at one that no broker accepts, which is
-// tried again after OrderlySuspend. A broadcasting group skips them instead.
+// tried again after a suspension. A broadcasting group skips them instead.
 //
 // Differs: after such a failure RocketMQ calls the handler again, which exceeds the retry limit.
 func (w *worker) deadLetterLeading() {
 	wp, h := w.pool, w.h
 	for len(w.claimed) > 0 && w.claimed[0].dead {
-		t := w.claimed[0]
+		t, waited := w.claimed[0], false
 		if wp.cfg.Model == protocol.Broadcasting {
 			wp.log.Warn("a message of a broadcasting group gets no further attempt and is skipped",
 				"queue", h.queue, "offset", t.offset, "failures", t.attempts)
@@ -91,12 +91,9 @@ func (w *worker) deadLetterLeading() {
 			if !wp.locks.owns(h) { // it may be another member's
 				return
 			}
-			wp.table.mu.Lock()
-			failure := h.lastFailure
-			wp.table.mu.Unlock()
-			t.attempts-- // processQueue.failed has counted this failure
-			if err := wp.redelivery.sendBack(wp.tasks.settleCtx, h.queue, t, verdict{dead: true}, failure); err != nil {
-				wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", t.offset, "delay", wp.cfg.OrderlySuspend, "error", err)
+			var err error
+			if waited, err = w.storeDeadLetter(t); err != nil {
+				wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", t.offset, "delay", wp.cfg.suspension(err), "error", err)
 				return
 			}
 		}
@@ -107,7 +104,33 @@ func (w *worker) deadLetterLeading() {
 		w.ackLocked(w.claimed[:1])
 		w.claimed = w.claimed[1:]
 		wp.table.mu.Unlock()
+		if waited { // the broker can free the original now
+			wp.commits.commitProgress(wp.tasks.settleCtx, h)
+		}
 	}
+}
+
+// storeDeadLetter sends the first unfinished message of an orderly queue back. A full broker
+// accepts it only at the committed offset. waited reports that the broker has lacked space for it.
+func (w *worker) storeDeadLetter(t taken) (waited bool, err error) {
+	wp, h, ctx := w.pool, w.h, w.pool.tasks.settleCtx
+	wp.table.mu.Lock()
+	failure := h.lastFailure
+	waited = lacksSpace(h.lastRefusal)
+	wp.table.mu.Unlock()
+	t.attempts-- // processQueue.failed has counted this failure
+	err = wp.redelivery.sendBack(ctx, h.queue, t, verdict{dead: true}, failure)
+	if lacksSpace(err) && wp.commits.commitProgress(ctx, h) {
+		waited = true
+		err = wp.redelivery.sendBack(ctx, h.queue, t, verdict{dead: true}, failure)
+	}
+	if lacksSpace(err) {
+		wp.flow.noteFullBroker()
+	}
+	wp.table.mu.Lock()
+	h.lastRefusal = err
+	wp.table.mu.Unlock()
+	return waited, err
 }
 
 // suspend ends a claim. With again, it puts the remaining messages of an orderly queue back, to be
@@ -125,4 +148,12 @@ func (w *worker) suspend(again bool) {
 	if sooner {
 		node.Signal(wp.redelivery.sooner)
 	}
+}
+
+// suspension returns how long an orderly queue waits. refusal is that of its dead letter, or nil.
+func (cfg *Config) suspension(refusal error) time.Duration {
+	if lacksSpace(refusal) {
+		return spaceProbe
+	}
+	return cfg.OrderlySuspend
 }

@@ -218,7 +218,7 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 		} else {
 			req := fallback(po.cfg, t.data, -1, verdict{level: foreignLevel}) // it uses up no attempt
 			req.MaxReconsumeTimes = new(int32(math.MaxInt32))
-			err = po.redelivery.sendToRetry(ctx, "", req)
+			err = po.redelivery.sendToRetry(ctx, "", nil, req)
 		}
 		cancel()
 		if err != nil {

@@ -33,6 +33,7 @@ const (
 type popper struct {
 	shared
 	decoder         *decoder
+	outcomes        *outcomeWaiter
 	redelivery      *redelivery
 	asHandlerLocked func(h *heldQueue, locked func()) // see workerPool.spawnForLocked
 	calls           chan func()                       // unbuffered; to the idle goroutines of run
@@ -48,6 +49,7 @@ type popper struct {
 type popState struct {
 	available bool  // a pop may receive messages; otherwise the loop waits for that
 	busy      bool  // a worker's pop is in flight
+	throttled bool  // too many outcomes wait; see outcomeWaiter.remain
 	fruitless int   // consecutive pops that received nothing and left remaining unchanged
 	remaining int64 // of the last pop
 	failing   bool  // only the first failure of a series is a warning
@@ -169,7 +171,7 @@ func movedAway(err error) bool {
 
 // poppableLocked reports whether h, which came off the ready list, may be popped now.
 func (h *heldQueue) poppableLocked() bool {
-	return h.pop.available && !h.pop.busy && !h.blocked && !h.pq.gone
+	return h.pop.available && !h.pop.busy && !h.pop.throttled && !h.blocked && !h.pq.gone
 }
 
 // pop receives up to most messages of h without waiting for any, or with prefetched up to ahead more.
@@ -236,6 +238,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 			}
 		}
 	}
+	msgs = pp.adopt(h, msgs)
 	if len(later) > 0 {
 		pp.handBack(ctx, h, later)
 	}
@@ -257,7 +260,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 func (pp *popper) ended(h *heldQueue, resp *protocol.PopMessageResponse, err error) {
 	pp.table.mu.Lock()
 	p := h.pop
-	p.busy, p.available = false, false
+	p.busy, p.available, p.throttled = false, false, h.outcomes.fills(pp.cfg)
 	if p.fruitless++; err == nil {
 		if len(resp.Records) > 0 {
 			p.maxPrefetch = resp.MaxPrefetch

@@ -157,16 +157,34 @@ func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack) (refused
 }
 
 // acknowledgeConsumed acknowledges and counts the messages that a handler has consumed; see persist.
-func (pp *popper) acknowledgeConsumed(ctx context.Context, h *heldQueue, acks []protocol.Ack) bool {
+func (pp *popper) acknowledgeConsumed(ctx context.Context, h *heldQueue, acks []protocol.Ack) settlement {
 	return pp.persist(ctx, h, func(ctx context.Context) error {
-		refused, err := pp.acknowledge(ctx, acks)
-		if err == nil || refused > 0 && !movedAway(err) {
-			pp.table.mu.Lock()
-			defer pp.table.mu.Unlock()
-			pp.stats.counters.Consumed += int64(len(acks) - refused)
+		err := pp.acknowledgeAndCount(ctx, acks)
+		if !lacksSpace(err) {
+			return err
 		}
-		return err
+		one := func(ctx context.Context, ack protocol.Ack) error {
+			return pp.acknowledgeAndCount(ctx, []protocol.Ack{ack})
+		}
+		for _, ack := range acks {
+			pp.outcomes.add(h, &pp.newOutcome(h, ack, outcomeAck, one).handlerOutcome, err)
+		}
+		return errOutcomeWaits
 	})
+}
+
+func (pp *popper) acknowledgeAndCount(ctx context.Context, acks []protocol.Ack) error {
+	refused, err := pp.acknowledge(ctx, acks)
+	if err == nil || refused > 0 && !movedAway(err) {
+		pp.count(&pp.stats.counters.Consumed, len(acks)-refused)
+	}
+	return err
+}
+
+func (pp *popper) count(counter *int64, n int) {
+	pp.table.mu.Lock()
+	defer pp.table.mu.Unlock()
+	*counter += int64(n)
 }
 
 // changeInvisible returns the new receipt, or the old one with an error. For a message of an inner
@@ -273,11 +291,6 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 		ctx, cancel = context.WithTimeout(pp.tasks.lateCtx, min(leaveTimeout, pp.cfg.CloseTimeout/2))
 		defer cancel()
 	}
-	count := func(counter *int64, n int) {
-		pp.table.mu.Lock()
-		defer pp.table.mu.Unlock()
-		*counter += int64(n)
-	}
 	rest := b.msgs[v.done:]
 	// An ordered queue continues only once the acknowledgement is stored.
 	if len(rest) == 0 && !cancelled && !pp.cfg.Orderly && (pp.cfg.AckEach == nil || !pp.cfg.AckEach()) {
@@ -288,88 +301,121 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 	for i := range acks {
 		acks[i] = pp.ackOf(b.msgs[i])
 	}
-	finished = v.done == 0 || pp.acknowledgeConsumed(ctx, h, acks)
+	earlier := settlementStored // the worst of the messages so far
+	if v.done > 0 {
+		earlier = pp.acknowledgeConsumed(ctx, h, acks)
+	}
 	if len(rest) == 0 {
-		return finished
+		return earlier == settlementStored
 	}
 	if cancelled {
 		pp.handBack(ctx, h, rest)
 		return false
 	}
-	count(&pp.stats.counters.Failed, len(rest))
+	pp.count(&pp.stats.counters.Failed, len(rest))
 	limit := pp.retryLimit(ctx, h, rest[0])
 	pp.log.Warn("popped messages failed", "queue", rest[0].queue(), "offset", rest[0].Receipt.Offset,
 		"messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries, limit), "error", handlerErr)
 	for i, p := range rest {
 		// In an ordered queue only the first unfinished message has used up an attempt.
-		waits := pp.cfg.Orderly && i > 0 && (!finished || !v.dead)
-		final := !waits && v.isFinal(p.retries, limit)
+		untried := pp.cfg.Orderly && i > 0 && (earlier == settlementUnknown || !v.dead)
+		final := !untried && v.isFinal(p.retries, limit)
 		copied := final || !pp.cfg.Orderly && client.IsBatchItem(p.record) // a change would repeat the whole record
-		stored, reason := false, ""
-		if !waits {
-			reason = reasonOf(handlerErr)
+		switch {
+		case copied:
+			o := pp.copyOutcome(h, p, verdict{level: v.level, due: v.due, dead: final}, handlerErr)
+			earlier = max(earlier, pp.storeOutcome(ctx, h, o))
+			continue
+		case untried:
+			pp.storeOutcome(ctx, h, pp.delayOutcome(h, p, v, protocol.ChangeInvisibleTimeRequest{Suspend: !client.IsBatchItem(p.record)}))
+		default:
+			pp.storeOutcome(ctx, h, pp.delayOutcome(h, p, v, protocol.ChangeInvisibleTimeRequest{LastError: reasonOf(handlerErr)}))
 		}
-		finished = pp.persist(ctx, h, func(ctx context.Context) (err error) {
-			if !copied {
-				_, err = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p),
-					Invisible: pp.retryDelay(v, p.retries), Suspend: waits && !client.IsBatchItem(p.record), LastError: reason})
-			} else if !stored {
-				err = pp.copyToRetry(ctx, h, p, verdict{level: v.level, due: v.due, dead: final}, handlerErr)
-				stored = err == nil
-			}
-			if stored {
-				_, err = pp.acknowledge(ctx, []protocol.Ack{pp.ackOf(p)})
-			}
-			if err == nil {
-				count(&pp.stats.counters.SentBack, 1)
-			}
-			return err
-		}) && copied && finished
+		earlier = settlementUnknown
 	}
-	return finished
+	return earlier == settlementStored
 }
 
-// persist runs a request that settles messages of h, and reports whether it has succeeded. After a
-// temporary error, it is repeated in the background until the messages are visible, and for at most
-// leaveTimeout after halt.
-func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(context.Context) error) (ok bool) {
-	report := func(err error) {
-		if err != nil {
-			pp.log.Warn("the result of popped messages was not stored, they are redelivered after their invisible time", "queue", h.queue, "error", err)
+// delayOutcome hides a failed message until its retry. It completes the request q.
+func (pp *popper) delayOutcome(h *heldQueue, p Popped, v verdict, q protocol.ChangeInvisibleTimeRequest) *poppedOutcome {
+	retries := p.retries
+	return pp.newOutcome(h, pp.ackOf(p), outcomeChange, func(ctx context.Context, ack protocol.Ack) error {
+		q.Ack, q.Invisible = ack, pp.retryDelay(v, retries)
+		_, err := pp.changeInvisible(ctx, q)
+		if err == nil {
+			pp.count(&pp.stats.counters.SentBack, 1)
 		}
-	}
+		return err
+	})
+}
+
+// copyOutcome stores a failed message as a dead letter or a retry, and then acknowledges it.
+func (pp *popper) copyOutcome(h *heldQueue, p Popped, v verdict, cause error) *poppedOutcome {
+	copied := false
+	o := pp.newOutcome(h, pp.ackOf(p), outcomeCopy, func(ctx context.Context, ack protocol.Ack) error {
+		if !copied {
+			if err := pp.copyToRetry(ctx, p, v, cause); err != nil {
+				return err
+			}
+			copied = true
+		}
+		_, err := pp.acknowledge(ctx, []protocol.Ack{ack})
+		if err == nil {
+			pp.count(&pp.stats.counters.SentBack, 1)
+		}
+		return err
+	})
+	o.dead, o.bytes = v.dead, int64(len(p.record))
+	return o
+}
+
+// persist runs a request that settles messages of h. After a temporary error, it is repeated in the
+// background until the messages are visible, and for at most leaveTimeout after halt.
+func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(context.Context) error) settlement {
 	err := request(ctx)
-	if !temporary(err) {
-		report(err)
-		return err == nil
+	switch {
+	case err == nil:
+		return settlementStored
+	case errors.Is(err, errOutcomeWaits):
+		return settlementWaiting
+	case !temporary(err):
+		pp.reportUnstored(h, err)
+		return settlementUnknown
 	}
 	pp.tasks.spawn(func() {
 		ctx, cancel := context.WithTimeout(pp.tasks.settleCtx, pp.cfg.Invisible)
 		defer cancel()
 		defer context.AfterFunc(pp.tasks.ctx, func() { time.AfterFunc(leaveTimeout, cancel) })()
 		for temporary(err) && node.Sleep(ctx, pp.cfg.RouteRetry) == nil {
-			err = request(ctx)
+			if err = request(ctx); err == nil || errors.Is(err, errOutcomeWaits) {
+				return
+			}
 		}
-		report(err)
+		pp.reportUnstored(h, err)
 	})
-	return false
+	return settlementUnknown
+}
+
+func (pp *popper) reportUnstored(h *heldQueue, err error) {
+	pp.log.Warn("the result of popped messages was not stored, they are redelivered after their invisible time", "queue", h.queue, "error", err)
 }
 
 func temporary(err error) bool {
 	return movedAway(err) || errors.Is(err, protocol.ErrDiskFull) || errors.Is(err, protocol.ErrBrokerBusy)
 }
 
-// copyToRetry stores p as a dead letter or a retry. For a dead letter it prefers a send to a
-// send-back, for which RocketMQ takes the count of failures from the stored record.
-func (pp *popper) copyToRetry(ctx context.Context, h *heldQueue, p Popped, v verdict, cause error) error {
-	if record := message.View(p.record); v.dead {
-		req := fallback(pp.cfg, record, p.retries-int(record.ReconsumeTimes()), v)
-		req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
-		if pp.redelivery.sendToRetry(ctx, "", req) == nil {
-			return nil
-		}
+// copyToRetry stores p as a dead letter or a retry. At RocketMQ's broker, which reports no limit, it
+// prefers a send for a dead letter: a send-back takes the count of failures from the stored record.
+func (pp *popper) copyToRetry(ctx context.Context, p Popped, v verdict, cause error) error {
+	if !v.dead {
+		return pp.redelivery.sendBack(ctx, p.queue(), p.taken(), v, cause)
 	}
-	return pp.redelivery.sendBack(ctx, p.queue(), p.taken(), v, cause)
+	t := p.taken()
+	t.attempts = int32(p.retries) - message.View(p.record).ReconsumeTimes()
+	if p.limit == nil && pp.redelivery.sendToRetry(ctx, "", nil, pp.redelivery.fallbackFor(t, v, cause)) == nil {
+		return nil
+	}
+	return pp.redelivery.sendBack(ctx, p.queue(), t, v, cause)
 }
 
 // retryDelay returns the delay that v requests, or else the one that a send-back would get.

@@ -104,9 +104,9 @@ func (pp *popper) sendWaitingLocked(ctx context.Context, h *heldQueue) {
 	slices.SortFunc(acks, func(a, b protocol.Ack) int { // the shortest on the wire
 		return cmp.Or(cmp.Compare(a.Receipt.QueueID, b.Receipt.QueueID), cmp.Compare(a.Receipt.Offset, b.Receipt.Offset))
 	})
-	stored := pp.acknowledgeConsumed(ctx, h, acks)
+	result := pp.acknowledgeConsumed(ctx, h, acks)
 	pp.table.mu.Lock()
-	if stored { // else they may be repeated in the background
+	if result == settlementStored { // else they may be repeated in the background
 		s.spare = acks
 	}
 }

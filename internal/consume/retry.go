@@ -81,14 +81,14 @@ func (re *redelivery) releaseDue(now time.Time) (wait time.Duration, any bool) {
 }
 
 // suspendLocked puts the claimed messages of an orderly queue back, and suspends the queue until
-// the end of its wait, or else for OrderlySuspend. Its result is that of scheduleLocked.
+// the end of its wait, or else for its suspension. Its result is that of scheduleLocked.
 func (re *redelivery) suspendLocked(h *heldQueue, now time.Time) (sooner bool) {
 	h.pq.back()
 	if h.revoked || h.pq.gone {
 		return false
 	}
 	h.suspended = true
-	return re.scheduleLocked(retry{due: cmp.Or(h.wait.due, now.Add(re.cfg.OrderlySuspend)), h: h})
+	return re.scheduleLocked(retry{due: cmp.Or(h.wait.due, now.Add(re.cfg.suspension(h.lastRefusal))), h: h})
 }
 
 // scheduleLocked adds a retry. If it reports true, the caller must signal sooner after unlocking.
@@ -100,7 +100,7 @@ func (re *redelivery) scheduleLocked(x retry) (sooner bool) {
 
 // forgetLocked removes the retries of a queue that is dropped or reset.
 func (re *redelivery) forgetLocked(h *heldQueue) {
-	h.suspended, h.wait = false, orderlyWait{}
+	h.suspended, h.wait, h.lastRefusal = false, orderlyWait{}, nil
 	n := len(re.retries)
 	re.retries = slices.DeleteFunc(re.retries, func(x retry) bool { return x.h == h })
 	if len(re.retries) != n {

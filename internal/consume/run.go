@@ -31,6 +31,7 @@ type run struct {
 	locks      *queueLocks
 	commits    *committer
 	decoder    *decoder
+	outcomes   *outcomeWaiter
 	redelivery *redelivery
 	popper     *popper
 	puller     *puller
@@ -53,10 +54,12 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.locks = newQueueLocks(s, r.flow)
 	r.commits = &committer{shared: s, locks: r.locks}
 	r.decoder = &decoder{shared: s}
+	r.outcomes = &outcomeWaiter{s}
 	rebalance := func() { r.rebalancer.trigger(retried) }
-	r.redelivery = &redelivery{shared: s, flow: r.flow, decoder: r.decoder, rebalance: rebalance,
+	r.redelivery = &redelivery{shared: s, flow: r.flow, commits: r.commits, decoder: r.decoder, outcomes: r.outcomes, rebalance: rebalance,
 		sooner: make(chan struct{}, 1), lists: make(map[string]*sendBackList)}
-	r.popper = &popper{shared: s, decoder: r.decoder, redelivery: r.redelivery, calls: make(chan func()), leases: make(map[*popLease]bool)}
+	r.popper = &popper{shared: s, decoder: r.decoder, outcomes: r.outcomes, redelivery: r.redelivery,
+		calls: make(chan func()), leases: make(map[*popLease]bool)}
 	r.puller = &puller{shared: s, flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper}
 	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
 	r.workers = &workerPool{shared: s,

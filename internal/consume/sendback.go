@@ -31,15 +31,18 @@ const (
 // GroupMaximum as Config.MaxReconsume applies the limit in the consumer group's settings.
 const GroupMaximum = -1
 
-// redelivery sends failed messages back to their brokers, and retries locally those that no
-// broker accepts. Send-backs have their own goroutines, so an unresponsive broker occupies no worker.
+// redelivery sends failed messages back to their brokers. If none accepts a message, it retries
+// that locally, unless the broker only lacks space or the handler has asked for a dead letter or a
+// longer wait. Send-backs have their own goroutines, so an unresponsive broker occupies no worker.
 //
 // Invariant: a failed message stays unfinished, and counts for flow control, until a broker has
 // acknowledged its copy. An unknown outcome can thus duplicate a message but never lose it.
 type redelivery struct {
 	shared
 	flow      *flowControl
+	commits   *committer
 	decoder   *decoder
+	outcomes  *outcomeWaiter
 	rebalance func()        // triggers a round; does not block
 	sooner    chan struct{} // one slot: retries has a new first element
 
@@ -112,10 +115,46 @@ func (re *redelivery) sendLoop(broker string) {
 		b := l.waiting[0]
 		l.waiting[0] = failedMessage{}
 		l.waiting = l.waiting[1:]
+		joined := b.h.outcomes.count > 0 && re.outcomes.joinLocked(b.h, re.outcomeOf(b))
 		re.table.mu.Unlock()
-		err := re.sendBack(re.tasks.settleCtx, b.h.queue, b.t, b.verdict, cmp.Or(b.failure, b.undecodable))
-		re.settle(b, err)
+		if joined {
+			continue
+		}
+		if refusal := re.attempt(re.tasks.settleCtx, b); refusal != nil {
+			re.outcomes.add(b.h, re.outcomeOf(b), refusal)
+		}
 	}
+}
+
+// attempt sends a message back and settles it. It returns a refusal for lack of space instead.
+func (re *redelivery) attempt(ctx context.Context, b failedMessage) (refusal error) {
+	err := re.sendBack(ctx, b.h.queue, b.t, b.verdict, cmp.Or(b.failure, b.undecodable))
+	if lacksSpace(err) {
+		re.flow.noteFullBroker()
+		return err
+	}
+	re.settle(b, err)
+	return nil
+}
+
+// outcomeOf returns a send-back that waits for space. The commit before it shows the broker that
+// the message is the oldest, and the one after it lets the broker free the original.
+func (re *redelivery) outcomeOf(b failedMessage) *handlerOutcome {
+	store := func(ctx context.Context) error {
+		re.table.mu.Lock()
+		held := b.h.pq.returning(b.t)
+		re.table.mu.Unlock()
+		if !held { // dropped or reset, so it will be pulled again
+			return nil
+		}
+		re.commits.commitProgress(ctx, b.h)
+		if refusal := re.attempt(ctx, b); refusal != nil {
+			return refusal
+		}
+		re.commits.commitProgress(ctx, b.h)
+		return nil
+	}
+	return &handlerOutcome{line: outcomeLine{b.h.queue, outcomeCopy}, offset: b.t.offset, store: store}
 }
 
 // settle finishes a message after its send-back. If that failed, it schedules a local retry.
@@ -142,7 +181,7 @@ func (re *redelivery) settle(b failedMessage, err error) {
 			re.table.cached -= freed
 			wake = re.flow.roomLocked(nil, b.h)
 		}
-	} else if b.wait() > keepDelay { // it is too early for the handler, so the send-back is repeated
+	} else if b.dead || b.wait() > keepDelay { // the handler must not get it now, so the send-back is repeated
 		if kept = b.h.pq.returning(b.t); kept {
 			sooner = re.scheduleLocked(retry{due: now.Add(keepDelay), h: b.h, back: &b})
 		}
@@ -164,30 +203,27 @@ func (re *redelivery) settle(b failedMessage, err error) {
 }
 
 // sendBack has the broker of q store a failed message again, for a delayed redelivery or as a dead
-// letter. If that fails, it sends the message to any broker that has the retry topic. It returns
-// nil once a broker has acknowledged the copy. After an error the message must stay unfinished,
-// although a broker may have stored it. Java: ConsumeMessageConcurrentlyService.sendMessageBack,
-// DefaultMQPushConsumerImpl.sendMessageBack.
+// letter. If that fails, it sends the message to any broker that has the retry topic, except one
+// that has just lacked space. It returns nil once a broker has acknowledged the copy. After an
+// error the message must stay unfinished, although a broker may have stored it. Java:
+// ConsumeMessageConcurrentlyService.sendMessageBack, DefaultMQPushConsumerImpl.sendMessageBack.
 //
 // t.attempts counts the failures before this one that the record does not show.
 func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, v verdict, cause error) error {
-	rec, reason := message.View(t.data), reasonOf(cause)
-	instead := func() *protocol.SendMessageRequest {
-		req := fallback(re.cfg, rec, int(t.attempts), v)
-		req.Properties = message.WithLastError(req.Properties, reason)
-		return req
+	if client.IsBatchItem(t.data) { // a send-back would repeat the whole batch
+		return re.sendToRetry(ctx, "", nil, re.fallbackFor(t, v, cause))
 	}
-	if client.IsBatchItem(rec) { // a send-back would repeat the whole batch
-		return re.sendToRetry(ctx, "", instead())
-	}
-	first := re.requestSendBack(ctx, q.BrokerName, t, v, reason)
+	first := re.requestSendBack(ctx, q.BrokerName, t, v, reasonOf(cause))
 	if first == nil || ctx.Err() != nil {
 		return first
 	}
-	second := re.sendToRetry(ctx, q.BrokerName, instead())
+	second := re.sendToRetry(ctx, q.BrokerName, first, re.fallbackFor(t, v, cause))
 	if second == nil {
 		re.log.Warn("send-back failed, sent the message to the retry topic instead", "queue", q, "offset", t.offset, "error", first)
 		return nil
+	}
+	if lacksSpace(first) {
+		return fmt.Errorf("send-back: %w", first)
 	}
 	return fmt.Errorf("send-back: %w; send to the retry topic: %w", first, second)
 }
@@ -221,6 +257,13 @@ func (re *redelivery) requestSendBack(ctx context.Context, broker string, t take
 		req.MaxReconsumeTimes = &most
 	}
 	return re.brokers.callMaster(ctx, broker, sendBackTimeout, sendOnly(req))
+}
+
+// fallbackFor is fallback with the handler's error.
+func (re *redelivery) fallbackFor(t taken, v verdict, cause error) *protocol.SendMessageRequest {
+	req := fallback(re.cfg, t.data, int(t.attempts), v)
+	req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
+	return req
 }
 
 // fallback returns the ordinary send to the retry topic that replaces a send-back. It has the
@@ -280,9 +323,9 @@ func fallback(cfg *Config, rec message.View, attempts int, v verdict) *protocol.
 	return req
 }
 
-// sendToRetry sends req to a broker group that has the retry topic. It tries last, which has just
-// failed, after the others.
-func (re *redelivery) sendToRetry(ctx context.Context, last string, req *protocol.SendMessageRequest) error {
+// sendToRetry sends req to a broker group that has the retry topic. It tries last, which has
+// just returned failure, after the others, and not at all if that lacks space.
+func (re *redelivery) sendToRetry(ctx context.Context, last string, failure error, req *protocol.SendMessageRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, fallbackTimeout)
 	defer cancel()
 	route, err := re.cfg.client.Route(ctx, req.Topic)
@@ -297,7 +340,7 @@ func (re *redelivery) sendToRetry(ctx context.Context, last string, req *protoco
 	}
 	rand.Shuffle(len(brokers), func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })
 	for _, q := range route.Publish {
-		if q.BrokerName == last {
+		if q.BrokerName == last && !lacksSpace(failure) {
 			brokers = append(brokers, last)
 			break
 		}

@@ -3,6 +3,7 @@ package consume
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"strings"
 	"sync/atomic"
@@ -492,4 +493,36 @@ func TestFailureIsLoggedWithItsAttemptAndDelayLevel(t *testing.T) {
 		}
 		assert.NotRegexp(t, ` level=\d`, log.String())
 	})
+}
+
+func TestAFullBrokerGetsEachSendBackAtTheCommittedOffset(t *testing.T) {
+	for name, orderly := range map[string]bool{"concurrently": false, "orderly": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, "a")
+				w.topic(testTopic, "a", 1)
+				q := queueOf("a", 0)
+				w.brokers["a"].back = func(_ context.Context, r *protocol.ConsumerSendMsgBackRequest) error {
+					if r.MsgID != fmt.Sprint("K", w.committed(q)) {
+						return protocol.Errorf(protocol.SystemError, "SERVICE_NOT_AVAILABLE: %s", protocol.RemarkDiskFull)
+					}
+					return nil
+				}
+				in := &inbox{fail: func(m *message.Ext) error {
+					if m.QueueOffset%3 == 0 {
+						return nil
+					}
+					return DeadLetter(errBoom)
+				}}
+				e, _ := w.member("c1", in, func(c *Config) { c.Orderly = orderly })
+				start(t, e)
+				w.send(q, numbered(0, 99)...)
+				time.Sleep(2 * spaceProbe)
+				assert.EqualValues(t, 66, e.Status().SentBack)
+				assert.Len(t, in.all(), 99)
+				assert.Empty(t, w.sends("a"))
+				assert.GreaterOrEqual(t, w.committed(q), int64(98), "the last may not have waited")
+			})
+		})
+	}
 }

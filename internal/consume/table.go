@@ -75,6 +75,7 @@ type heldQueue struct {
 	incarnation  string             // of the queue in which its offsets count; "" = unknown
 	unchecked    bool               // the next pull's offset is from a seek, and so of the broker's present queue
 	window       *protocol.Window   // of a dropped queue, until it is committed
+	outcomes     waitingOutcomes
 	flow
 	running       int           // handler calls
 	handlersDone  chan struct{} // closed when running reaches 0; nil without a waiter
@@ -87,6 +88,7 @@ type heldQueue struct {
 	suspended     bool // orderly: waits after a failure
 	wait          orderlyWait
 	lastFailure   error // orderly: the handler's last error, for a dead letter
+	lastRefusal   error // orderly: of the dead letter that the queue waits for
 	revoked       bool  // orderly: dropped while its handler runs, whose result still counts
 	poll          polling
 	listed        bool       // in queueTable.ready
