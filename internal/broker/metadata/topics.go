@@ -29,14 +29,14 @@ func (m *Metadata) Topic(name string) (protocol.TopicConfig, error) {
 	return topic, nil
 }
 
-// CheckPerm refuses an operation that the broker's permission excludes for all topics.
+// CheckPerm refuses an operation unless the broker's permission for all topics has a bit of need.
 func (m *Metadata) CheckPerm(need protocol.Perm) error {
 	perm := m.registrar.Perm()
 	if perm&need != 0 {
 		return nil
 	}
 	what := "readable"
-	if need == protocol.PermWrite {
+	if need&protocol.PermWrite != 0 {
 		what = "writable"
 	}
 	return protocol.Errorf(protocol.NoPermission, "%s is not %s: its brokerPermission was set to %d", m.env.Name, what, perm)

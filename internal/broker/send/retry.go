@@ -40,9 +40,9 @@ func (h *Handlers) maySendBack(c *access.Caller, q *protocol.ConsumerSendMsgBack
 // Java: AbstractSendMessageProcessor.consumerSendMsgBack.
 //
 // Differs: with failover it waits for the slaves. The consumer commits the original
-// next, so the copy has to survive the master.
+// next, so the copy has to survive the master. A read-only broker accepts it, so that it can be drained.
 func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.ConsumerSendMsgBackRequest) (*protocol.ConsumerSendMsgBackResponse, error) {
-	if err := h.enter(); err != nil {
+	if err := h.enter(protocol.PermRead | protocol.PermWrite); err != nil {
 		return nil, err
 	}
 	defer h.inFlight.Leave()

@@ -82,9 +82,10 @@ func (h *Handlers) Refuse() { h.refusing.Store(true) }
 // Wait returns when no send is in flight or ctx ends.
 func (h *Handlers) Wait(ctx context.Context) { h.inFlight.Wait(ctx) }
 
-// enter admits a send. Unless it fails, inFlight.Leave must follow.
-func (h *Handlers) enter() error {
-	if err := h.Meta.CheckPerm(protocol.PermWrite); err != nil {
+// enter admits a request at a broker that has any of the given permissions. Unless it fails,
+// inFlight.Leave must follow.
+func (h *Handlers) enter(anyOf protocol.Perm) error {
+	if err := h.Meta.CheckPerm(anyOf); err != nil {
 		return err
 	}
 	h.inFlight.Enter()
@@ -97,7 +98,7 @@ func (h *Handlers) enter() error {
 
 // send stores a message or a batch. Java: SendMessageProcessor.
 func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
-	if err := h.enter(); err != nil {
+	if err := h.enter(protocol.PermWrite); err != nil {
 		return nil, err
 	}
 	defer h.inFlight.Leave()
