@@ -34,6 +34,9 @@ type SyncLiteRequest struct {
 	// Wildcard, with Replace, requests all names. It gives a group that it binds the attribute
 	// lite.sub.wildcard, and fails for a bound group without that.
 	Wildcard bool
+	// CheckOnly changes nothing, and only fails if the group cannot read Topic so. Earlier releases
+	// ignore it.
+	CheckOnly bool
 
 	// Start moves the group in the names of Add: "" = not at all, "offset" = to At or the nearest
 	// offset, "back" = by At from the committed offset, "time" = to At in Unix milliseconds.

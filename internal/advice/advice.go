@@ -16,6 +16,12 @@ func WithoutGo(text string) string {
 		{"Admin.CreateGroup, ", ""}, // the commands follow
 		{"Admin.CreateGroup", "pocketmq group create"},
 		{"Admin.AddWritePerm", "pocketmq broker enable-writes"},
+		{"Admin.DeleteTopic", "pocketmq topic delete"},
+		{"Admin.DeleteGroup", "pocketmq group delete"},
+		{"Admin.DeleteDeadLetters", "pocketmq group delete-dead-letters"},
+		{"Admin.SkipBacklog", "pocketmq group reset --to last"},
+		{"Admin.OpenTransactions", "pocketmq query transactions"},
+		{"TopicConfig.LiteExpiration", "pocketmq topic update --lite-expiration"},
 		{"Admin.Lag", "pocketmq group lag"},
 		{"Admin.MessageByUniqueKey", "pocketmq query id"},
 		{"TopicConfig.Perm", "pocketmq topic update --perm"},

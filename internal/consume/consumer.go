@@ -112,7 +112,7 @@ func (c *Consumer) newClient() (Client, func() error, error) {
 	cfg, p := c.clientCfg, &peer{consumer: c}
 	cfg.Peer, cfg.RoutesChanged = p, c.routesChanged
 	cfg.HeartbeatData = func() *protocol.HeartbeatRequest {
-		if !c.subs.member() {
+		if r := c.run.Load(); r == nil || !r.rebalancer.checked.Load() || !c.subs.member() {
 			return nil
 		}
 		return &protocol.HeartbeatRequest{ClientID: c.ID(), Consumers: []protocol.ConsumerData{c.consumerData()}}

@@ -48,9 +48,9 @@ func (f Filter) subscription(topic string, version int64) protocol.Subscription 
 	}
 }
 
-// checkFilter checks an SQL filter with the brokers if the consumer has started. Otherwise Start does.
-func (c *Consumer) checkFilter(ctx context.Context, topic string, f Filter) error {
-	if f.SQL == "" {
+// checkSubscription checks a subscription with the brokers if the consumer has started. Otherwise Start does.
+func (c *Consumer) checkSubscription(ctx context.Context, topic string, f Filter) error {
+	if f.SQL == "" && !c.cfg.LiteTopics {
 		return nil
 	}
 	r, err := c.awaitStart(ctx)
@@ -59,7 +59,15 @@ func (c *Consumer) checkFilter(ctx context.Context, topic string, f Filter) erro
 	}
 	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
-	return r.tasks.opError("filter check", cmp.Or(r.brokers.checkFilter(ctx, topic, f), ctx.Err()))
+	return r.tasks.opError("subscription check", cmp.Or(r.brokers.checkSubscription(ctx, topic, f), ctx.Err()))
+}
+
+// checkSubscription fails if a broker would refuse a subscription after its heartbeat.
+func (bc *brokerCalls) checkSubscription(ctx context.Context, topic string, f Filter) error {
+	if err := bc.checkFilter(ctx, topic, f); err != nil {
+		return err
+	}
+	return bc.checkLite(ctx, topic)
 }
 
 // checkFilter fails if a broker of the topic refuses an SQL filter. It runs before the heartbeat,

@@ -2,10 +2,12 @@ package consume
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -41,6 +43,27 @@ func (pp *popper) registerLite(ctx context.Context, conn protocol.Conn, q messag
 			"use a lite consumer of a gRPC SDK", q.BrokerName)
 	}
 	return err
+}
+
+// checkLite fails if a master of the topic would refuse registerLite. It runs before the heartbeat,
+// which would begin a subscription that no consumer reads. Other failures are left to the rebalance.
+func (bc *brokerCalls) checkLite(ctx context.Context, topic string) error {
+	if !bc.cfg.LiteTopics {
+		return nil
+	}
+	route, err := bc.route(ctx, topic, false, nil)
+	if err != nil {
+		return nil
+	}
+	check := sendOnly(&protocol.SyncLiteRequest{
+		Group: bc.cfg.Group, Topic: topic, ClientID: bc.cfg.ClientID, Replace: true, Wildcard: true, CheckOnly: true,
+	})
+	return node.Each(popQueues(route), func(q message.Queue) error {
+		if err := bc.callMaster(ctx, q.BrokerName, popTimeout, check); client.ErrorCode(err) == protocol.InvalidParameter {
+			return fmt.Errorf("topic %q: %w", topic, err)
+		}
+		return nil
+	})
 }
 
 // poppedQueue returns the queue whose receipts a response to a pop of q has.

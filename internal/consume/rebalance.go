@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
@@ -46,6 +47,9 @@ type rebalancer struct {
 	reasons reasons // for the next round
 	waiters []*waiter
 	watched map[string]bool // topics whose routes the client refreshes; nil after unwatchAll
+
+	// checked allows heartbeats. Each begins the subscriptions, so none precedes the checks of join.
+	checked atomic.Bool
 }
 
 // reasons is a set of reasons for a round.
@@ -133,13 +137,14 @@ func (rb *rebalancer) join(ctx context.Context) (outcome, error) {
 			}
 			_, err := rb.brokers.route(ctx, sub.topic, !first, nil)
 			if err == nil {
-				err = rb.brokers.checkFilter(ctx, sub.topic, sub.filter)
+				err = rb.brokers.checkSubscription(ctx, sub.topic, sub.filter)
 			}
 			if err != nil && !errors.Is(err, protocol.ErrNoRoute) {
 				return outcome{}, err
 			}
 		}
 		if first {
+			rb.checked.Store(true)
 			if err := rb.announce(ctx); err != nil {
 				return outcome{}, err
 			}

@@ -36,7 +36,7 @@ func (c *Consumer) Subscribe(ctx context.Context, topic string, f Filter) error 
 	if err := cmp.Or(CheckLightParent(topic, c.clientCfg.LightParent), c.checkChange(ctx, op)); err != nil {
 		return err
 	}
-	if err := c.checkFilter(ctx, topic, f); err != nil {
+	if err := c.checkSubscription(ctx, topic, f); err != nil {
 		return err
 	}
 	before, subscribed := c.subs.get(topic)

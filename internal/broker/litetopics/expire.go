@@ -3,12 +3,14 @@ package litetopics
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -17,6 +19,8 @@ const (
 	scanInterval = 2 * time.Minute // Java: liteTtlCheckInterval
 	// batchSize limits the lite topics that are deleted at once, while all pops wait.
 	batchSize = 128
+	// whenEmpty is the expiration that only a lite topic without stored messages reaches.
+	whenEmpty time.Duration = math.MaxInt64
 )
 
 // idleQueue is a lite topic that had no message after end for its parent's expiration.
@@ -38,7 +42,7 @@ func (s *Service) Expirations() map[string]time.Duration {
 
 func (s *Service) report(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
-		s.Env.Log.Warn("idle lite topics not deleted: the next scan tries again", "err", err)
+		s.Env.Log.Warn("idle lite topics or unused offsets not deleted: the next scan tries again", "err", err)
 	}
 }
 
@@ -46,10 +50,28 @@ func (s *Service) report(ctx context.Context, err error) {
 // Java: AbstractLiteLifecycleManager.cleanExpiredLiteTopic.
 //
 // Differs: RocketMQ deletes a backlog without a report, also while a consumer works on it.
-func (s *Service) Expire(ctx context.Context) error { return s.expire(ctx, true) }
+func (s *Service) Expire(ctx context.Context) error { return s.expire(ctx, s.Expirations, true) }
 
-func (s *Service) expire(ctx context.Context, withBacklog bool) error {
-	for parent, limit := range s.Expirations() {
+// yield deletes the empty lite topics of all parents, if the names take more space than sends have left.
+func (s *Service) yield(ctx context.Context) error {
+	st := s.Storage.Store()
+	names := int64(st.LightQueueCount())
+	if names == 0 {
+		return nil
+	}
+	if room := st.Usage().RoomBytes; room < 0 || room > names*retain.NameBytes {
+		return nil
+	}
+	limits := make(map[string]time.Duration)
+	for queue := range s.Meta.LiteQueues("") {
+		limits[lite.Topic(queue).Owner()] = whenEmpty
+	}
+	return s.expire(ctx, func() map[string]time.Duration { return limits }, false)
+}
+
+// expire deletes the lite topics that are idle for the current limit of their parent.
+func (s *Service) expire(ctx context.Context, limits func() map[string]time.Duration, withBacklog bool) error {
+	for parent, limit := range limits() {
 		var idle []idleQueue
 		gate := s.LiteGate(parent)
 		for queue, stored := range s.Meta.LiteQueues(parent) {
@@ -59,7 +81,7 @@ func (s *Service) expire(ctx context.Context, withBacklog bool) error {
 		}
 		for batch := range slices.Chunk(idle, batchSize) {
 			if err := s.Pop.AsMaster(ctx, func() (err error) {
-				waitErr := s.Meta.BetweenDeletions(ctx, func() { err = s.delete(ctx, parent, batch) }) // which a backup excludes
+				waitErr := s.Meta.BetweenDeletions(ctx, func() { err = s.delete(ctx, parent, limits, batch) }) // which a backup excludes
 				return cmp.Or(waitErr, err)
 			}); err != nil {
 				return err
@@ -71,8 +93,8 @@ func (s *Service) expire(ctx context.Context, withBacklog bool) error {
 
 // isIdle reports whether the last message of a queue is older than limit, or was deleted by retention.
 func (s *Service) isIdle(queue string, stored store.Range, limit time.Duration) bool {
-	if stored.Min == stored.Max {
-		return true
+	if empty := stored.Min == stored.Max; empty || limit == whenEmpty {
+		return empty
 	}
 	st := s.Storage.Store()
 	last, _ := st.Units(queue, 0, stored.Max-1, 1) // an unreadable queue stays
@@ -91,9 +113,9 @@ func (s *Service) isIdle(queue string, stored store.Range, limit time.Duration) 
 
 // delete passes a batch through the gate again while no pop runs, and deletes it. As with
 // retention, the report precedes the deletion.
-func (s *Service) delete(ctx context.Context, parent string, batch []idleQueue) error {
+func (s *Service) delete(ctx context.Context, parent string, limits func() map[string]time.Duration, batch []idleQueue) error {
 	st, gate, ends := s.Storage.Store(), s.LiteGate(parent), make(map[string]int64)
-	limit, expires := s.Expirations()[parent]
+	limit, expires := limits()[parent]
 	var lost []retain.Backlog
 	var dropped []string
 	var dropErr error

@@ -28,11 +28,12 @@ type Config struct {
 type Service struct {
 	Config
 	turn slowlock.Mutex // held for a whole change of subscriptions
+	wake chan struct{}  // one slot: see Wake
 }
 
 // New registers the handlers with mux.
 func New(mux node.Mux, cfg Config) *Service {
-	s := &Service{Config: cfg, turn: slowlock.New()}
+	s := &Service{Config: cfg, turn: slowlock.New(), wake: make(chan struct{}, 1)}
 	node.Handle(mux, s.sync, access.Consume, node.MasterOnly)
 	node.Handle(mux, s.brokerInfo, access.Admin)
 	node.Handle(mux, s.listLightQueues, access.Admin, node.MasterOnly)
@@ -48,9 +49,29 @@ func New(mux node.Mux, cfg Config) *Service {
 // backlog to the consumers that are about to start.
 func (s *Service) Start(tasks *node.Tasks) {
 	tasks.Go(func(ctx context.Context) {
-		s.report(ctx, s.expire(ctx, false))
-		node.Every(ctx, scanInterval, func(ctx context.Context, _ time.Time) { s.report(ctx, s.Expire(ctx)) })
+		s.report(ctx, s.expire(ctx, s.Expirations, false))
+		node.Every(ctx, scanInterval, func(ctx context.Context, _ time.Time) {
+			s.report(ctx, s.Expire(ctx))
+			s.Wake()
+		})
 	})
+	tasks.Go(s.freeSpace)
+}
+
+// Wake makes the master look for lite topics and offsets that only take space. It does not block.
+func (s *Service) Wake() { node.Signal(s.wake) }
+
+// freeSpace serves Wake until ctx ends.
+func (s *Service) freeSpace(ctx context.Context) {
+	for {
+		select {
+		case <-s.wake:
+		case <-ctx.Done():
+			return
+		}
+		s.report(ctx, s.dropUnusedParentOffsets(ctx))
+		s.report(ctx, s.yield(ctx))
+	}
 }
 
 // Freeze implements replication.MasterService. Every append is within BeginWrite.

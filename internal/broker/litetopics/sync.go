@@ -40,6 +40,13 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 	if err := cmp.Or(checkSync(q), noParent, s.Meta.CheckGroupName(q.Group)); err != nil {
 		return nil, err
 	}
+	if q.CheckOnly {
+		c, _ := s.Meta.Groups.Get(q.Group)
+		if err := cmp.Or(s.Meta.AdmitGroup(q.Group), s.checkGroup(ctx, q, lite.GroupOf(c.Attributes))); err != nil {
+			return nil, err
+		}
+		return &protocol.SyncLiteResponse{Wildcard: q.Wildcard}, nil
+	}
 	if err := s.turn.LockContext(ctx); err != nil {
 		return nil, err
 	}
@@ -59,6 +66,9 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 	s.Use(q.Group, q.Topic)
 	if err := s.apply(ctx, session, &c); err != nil {
 		return nil, err
+	}
+	if unknown != nil && s.Meta.HasOffsets(q.Group, q.Topic) {
+		s.Wake()
 	}
 	if unknown != nil && settings.Wildcard {
 		s.dispatch(client, q.Topic)
@@ -81,27 +91,38 @@ func checkSync(q *protocol.SyncLiteRequest) error {
 // bind returns the settings of a request's group, which gets the parent if it has none.
 func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.Group, error) {
 	c, err := s.Meta.UseGroup(q.Group)
-	switch parent := c.Attributes[lite.AttrParent]; {
-	case err != nil:
-	case parent == "" && s.readsQueues(q.Group): // a binding would shut out its gRPC consumers
-		err = protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s", q.Group, lite.AttrParent)
-	case parent == "":
-		if err = s.CheckBinding(ctx, q.Group, q.Topic); err != nil {
-			break
-		}
-		settings := lite.GroupOf(c.Attributes)
+	if err != nil {
+		return lite.Group{}, err
+	}
+	settings := lite.GroupOf(c.Attributes)
+	if err := s.checkGroup(ctx, q, settings); err != nil {
+		return lite.Group{}, err
+	}
+	if settings.Parent == "" {
 		settings.Parent, settings.Wildcard = q.Topic, settings.Wildcard || q.Wildcard
 		c.Attributes, c.RequestModes, c.Subscribed = settings.Changes(c.Attributes), nil, protocol.LastSubscription{}
-		if err = s.Meta.PutGroup(c); err == nil {
-			s.Replica.ReplicateCommit(ctx, true)
+		if err := s.Meta.PutGroup(c); err != nil {
+			return lite.Group{}, err
 		}
-	case parent != q.Topic:
-		err = errOtherParent(q.Group, parent, q.Topic)
-	case q.Wildcard && !lite.GroupOf(c.Attributes).Wildcard:
-		err = protocol.Errorf(protocol.InvalidParameter, "the clients of group %s subscribe to single lite topics: "+
+		s.Replica.ReplicateCommit(ctx, true)
+	}
+	return s.Meta.Groups.Lite(q.Group), nil
+}
+
+// checkGroup refuses a request that a group with the given settings cannot serve.
+func (s *Service) checkGroup(ctx context.Context, q *protocol.SyncLiteRequest, settings lite.Group) error {
+	switch {
+	case settings.Parent == "" && s.readsQueues(q.Group): // a binding would shut out its gRPC consumers
+		return protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s", q.Group, lite.AttrParent)
+	case settings.Parent == "":
+		return s.CheckBinding(ctx, q.Group, q.Topic)
+	case settings.Parent != q.Topic:
+		return errOtherParent(q.Group, settings.Parent, q.Topic)
+	case q.Wildcard && !settings.Wildcard:
+		return protocol.Errorf(protocol.InvalidParameter, "the clients of group %s subscribe to single lite topics: "+
 			"use another group, or set its attribute lite.sub.wildcard", q.Group)
 	}
-	return s.Meta.Groups.Lite(q.Group), err
+	return nil
 }
 
 func (s *Service) readsQueues(group string) bool {

@@ -36,7 +36,7 @@ func (s *Service) CheckBinding(ctx context.Context, group, parent string) (err e
 	refuses, found := s.Meta.Durable() && s.skipsUnnamed(parent, group), false
 	// Pending messages first, because they move to the queues. Reading those of all topics is slow.
 	if s.Meta.KeepsUnconsumed() {
-		found, err = s.HasPending(ctx, func(v message.View) bool { return string(v.Topic()) == parent && unnamed(v) })
+		found, err = s.hasPendingUnnamed(ctx, parent)
 	}
 	switch {
 	case refuses && err != nil:
@@ -70,6 +70,10 @@ func unnamed(record []byte) bool {
 	return !named
 }
 
+func (s *Service) hasPendingUnnamed(ctx context.Context, parent string) (bool, error) {
+	return s.HasPending(ctx, func(v message.View) bool { return string(v.Topic()) == parent && unnamed(v) })
+}
+
 // hasUnnamed reports whether a parent stores a readable message without a lite topic. It reads
 // them only if there are more than its lite topics hold.
 func (s *Service) hasUnnamed(parent string) bool {
@@ -80,11 +84,17 @@ func (s *Service) hasUnnamed(parent string) bool {
 	for queue := range s.Meta.LiteQueues(parent) {
 		surplus -= st.MaxOffset(queue, 0) - st.MinOffset(queue, 0)
 	}
-	for id := 0; surplus > 0 && id < st.QueueCount(parent); id++ {
-		r := store.GetRequest{Topic: parent, QueueID: id, Offset: st.MinOffset(parent, id), MaxMessages: 1024, MaxBytes: 1 << 20}
+	return surplus > 0 && s.hasStored(parent, func(int) int64 { return 0 }, unnamed)
+}
+
+// hasStored reports whether a readable message of a parent matches, from an offset of each queue on.
+func (s *Service) hasStored(parent string, from func(queue int) int64, matches func(record []byte) bool) bool {
+	st := s.Storage.Store()
+	for id := range st.QueueCount(parent) {
+		r := store.GetRequest{Topic: parent, QueueID: id, Offset: max(from(id), st.MinOffset(parent, id)), MaxMessages: 1024, MaxBytes: 1 << 20}
 		for end := st.MaxOffset(parent, id); r.Offset < end; {
 			got, _ := st.Get(r)
-			if slices.ContainsFunc(got.Records, unnamed) {
+			if slices.ContainsFunc(got.Records, matches) {
 				return true
 			}
 			r.Offset = max(got.Next, r.Offset+1)

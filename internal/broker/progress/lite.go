@@ -9,7 +9,7 @@ import (
 // A consumer group that is bound to a parent has offsets in its lite topics. Views get their sum as
 // the queue protocol.AllQueues of the parent, so their size does not grow with the number of names.
 
-// IsBound reports whether a group reads the lite topics of a topic.
+// IsBound reports whether a group may read the lite topics of a topic.
 func (t *Tracker) IsBound(group, topic string) bool { return t.Meta.Groups.Lite(group).Parent == topic }
 
 // committedOrBound returns the topics in which a group has a committed offset, and its parent. With
@@ -28,11 +28,17 @@ func (t *Tracker) committedOrBound(group, topic string) []string {
 	return topics
 }
 
-// QueueIDs yields the queues that a group reads, of a topic that has n. Clients without lite topics
-// can still read the parent's own queues in a bound group.
+// ReadsLite reports whether the lite topics of a topic count for a group. Clients without lite topics
+// can still read the parent's own queues in a bound group. Once it has offsets there, its lite topics
+// count only while a client subscribes to them.
+func (t *Tracker) ReadsLite(group, topic string) bool {
+	return t.IsBound(group, topic) && (!t.Meta.HasOffsets(group, topic) || t.Lite.HasClients(group))
+}
+
+// QueueIDs yields the queues that a group reads, of a topic that has n.
 func (t *Tracker) QueueIDs(group, topic string, n int) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		if n > 0 && t.IsBound(group, topic) && (!yield(protocol.AllQueues) || !t.Meta.HasOffsets(group, topic)) {
+		if n > 0 && t.ReadsLite(group, topic) && (!yield(protocol.AllQueues) || !t.Meta.HasOffsets(group, topic)) {
 			return
 		}
 		for id := 0; id < n && yield(id); id++ {

@@ -2,15 +2,18 @@ package retain
 
 import (
 	"slices"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
 // A subscription to a parent covers all of its lite topics, because a client may subscribe to any
-// name later. The exception is a group without any binding that reads the parent's own queues.
+// name later. The exception is a group without any binding that reads the parent's own queues. A bound
+// group that reads only those keeps in the lite topics what it has not finished there, so it can return.
 
 // deletedForExpiry is the reason in the report of an expired lite topic.
 const deletedForExpiry store.DeletionReason = "expiry"
@@ -19,17 +22,25 @@ const deletedForExpiry store.DeletionReason = "expiry"
 type LiteGate struct {
 	policy *Policy
 	parent string
-	keeps  map[string]bool // by subscribed group: KeepUnconsumed spares its backlog
-	awaits bool            // see Policy.awaitsSubscription
+	groups []liteSubscriber
+	awaits bool // see Policy.awaitsSubscription
+}
+
+// liteSubscriber is a group whose subscription covers the lite topics of a parent.
+type liteSubscriber struct {
+	group      string
+	keeps      bool // KeepUnconsumed spares its backlog
+	progressIn func(queue string) protocol.ConsumeStats
 }
 
 // LiteGate returns the gate for the present subscriptions.
 func (p *Policy) LiteGate(parent string) LiteGate {
-	g, all := LiteGate{policy: p, parent: parent, keeps: make(map[string]bool)}, make(readership)
+	g, all := LiteGate{policy: p, parent: parent}, make(readership)
 	for s := range p.ScopesIn(parent) {
 		p.noteReadership(all, s)
 		if r := p.Subscriptions(s).Of(parent); r.State != "" && p.coversLite(s.Group, parent) {
-			g.keeps[s.Group] = groups.Keeps(r) && p.Meta.KeepsUnconsumed()
+			keeps := groups.Keeps(r) && p.Meta.KeepsUnconsumed()
+			g.groups = append(g.groups, liteSubscriber{s.Group, keeps, p.liteProgress(s.Group, parent)})
 		}
 	}
 	g.awaits = p.awaitsSubscription(all, parent)
@@ -40,17 +51,64 @@ func (p *Policy) coversLite(group, parent string) bool {
 	return p.Meta.Groups.Lite(group).Parent != "" || !p.Meta.HasOffsets(group, parent)
 }
 
-// Allows reports whether a lite topic may be deleted, and what the groups would lose.
-func (g LiteGate) Allows(queue string) (lost []Backlog, ok bool) {
-	for group, keeps := range g.keeps {
-		switch q := g.policy.Queue(progress.Scope{Group: group}, queue, 0); {
-		case q.InFlight > 0 || keeps && q.Lag() > 0:
-			return nil, false
-		case q.Lag() > 0:
-			lost = append(lost, Backlog{group, g.parent, q.Lag()})
+// liteProgress returns a function for a group's progress in a lite topic of a parent.
+func (p *Policy) liteProgress(group, parent string) func(queue string) protocol.ConsumeStats {
+	own := func(queue string) protocol.ConsumeStats { return p.Queue(progress.Scope{Group: group}, queue, 0) }
+	if !p.IsBound(group, parent) || p.ReadsLite(group, parent) {
+		return own
+	}
+	since := p.unfinishedSince(group, parent)
+	return func(queue string) protocol.ConsumeStats {
+		q := own(queue)
+		if q.Lag() == 0 {
+			return q
+		}
+		next, err := p.Storage.Store().OffsetByTime(queue, 0, since, store.LowerBoundary)
+		if err != nil || next <= q.Next() {
+			return q
+		}
+		return protocol.ConsumeStats{Topic: queue, ConsumerOffset: next, BrokerOffset: max(q.BrokerOffset, next), InFlight: q.InFlight}
+	}
+}
+
+// unfinishedSince returns a time before which a group has finished all messages in a topic's own queues.
+func (p *Policy) unfinishedSince(group, topic string) time.Time {
+	st, since := p.Storage.Store(), time.Now().Add(-time.Second) // an append gets its time before its position
+	if at := st.Positions().Dispatched; at < st.Assigned() {     // the later records are in no queue yet
+		var known bool
+		if since, known = st.LoggedAt(at); !known {
+			return time.UnixMilli(0)
 		}
 	}
-	return lost, !g.awaits
+	for id := range p.Meta.BacklogQueues(topic) {
+		q := p.Queue(progress.Scope{Group: group}, topic, id)
+		if q.Lag() == 0 {
+			continue
+		}
+		stored, err := st.StoreTime(topic, id, q.Next())
+		if err != nil {
+			return time.UnixMilli(0)
+		}
+		if stored.Before(since) {
+			since = stored
+		}
+	}
+	return since
+}
+
+// Allows reports whether a lite topic may be deleted, and what the groups would lose.
+func (g LiteGate) Allows(queue string) (lost []Backlog, ok bool) {
+	for _, s := range g.groups {
+		switch q := s.progressIn(queue); {
+		case q.InFlight > 0 || s.keeps && q.Lag() > 0:
+			return nil, false
+		case q.Lag() > 0:
+			lost = append(lost, Backlog{s.group, g.parent, q.Lag()})
+		}
+	}
+	st := g.policy.Storage.Store()
+	empty := st.MinOffset(queue, 0) == st.MaxOffset(queue, 0)
+	return lost, empty || !g.awaits
 }
 
 // Report reports results of Allows, once for each group.

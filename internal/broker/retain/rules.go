@@ -13,7 +13,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -29,17 +28,16 @@ type Policy struct {
 	Deleted pop.Deleted
 	Stats   *stats.Stats
 	Events  Events
+	// Pending lists the scheduled messages and open transactions. Full is called about once a second
+	// while sends are refused. Neither may wait for an append.
+	Pending func() []Pending
+	Full    func()
 
-	listings atomic.Pointer[map[string]listing] // see lister
+	listings atomic.Pointer[map[string]listing]          // see lister
+	scans    atomic.Pointer[map[store.QueueID]queueScan] // see lightScanner
 	whyFull  atomic.Pointer[reason]
 	decided  atomic.Bool               // the last KeepFrom did not follow a master
 	stuckAt  atomic.Pointer[time.Time] // since when the broker has had a full disk and no role
-}
-
-// reason is the last result of WhyFull.
-type reason struct {
-	text  string
-	until time.Time
 }
 
 // Backlog is a number of messages of a topic that a consumer group has not finished.
@@ -85,9 +83,12 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	var expired []reader
 	if p.Meta.KeepsUnconsumed() {
 		for r := range p.readers() {
-			if r.expired {
+			switch {
+			case r.expired:
 				expired = append(expired, r)
-			} else {
+			case r.only != nil:
+				add(r.queue, store.Rule{From: r.next, SparseTo: r.only.end, Needed: r.only.offsets})
+			default:
 				hold(r.finisher(), r.queue, r.next)
 			}
 		}
@@ -153,35 +154,4 @@ func total(parts iter.Seq[Backlog]) (list []Backlog) {
 		return cmp.Or(cmp.Compare(b.Messages, a.Messages), cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic))
 	})
 	return list
-}
-
-// WhyFull is the storage's hook of that name. Each refused send calls it, so its result lasts a second.
-func (p *Policy) WhyFull() string {
-	if last := p.whyFull.Load(); last != nil && time.Now().Before(last.until) {
-		return last.text
-	}
-	why := reason{until: time.Now().Add(time.Millisecond)} // the messages that fill the disk may not be readable yet
-	if kept := p.Kept(); len(kept) > 0 {
-		why = reason{p.explain(kept[0]), time.Now().Add(time.Second)}
-	}
-	p.whyFull.Store(&why)
-	return why.text
-}
-
-// explain returns why a backlog is kept, and how to release it.
-func (p *Policy) explain(b Backlog) string {
-	setting := "BrokerConfig.KeepUnconsumed"
-	if p.Meta.Durable() {
-		setting = "the durable broker"
-	}
-	switch {
-	case b.Group == "":
-		return fmt.Sprintf("; %s keeps %d messages of topic %s, which has no subscription: consume them, or delete the topic", setting, b.Messages, b.Topic)
-	case message.IsDLQTopic(b.Topic):
-		return fmt.Sprintf("; %s keeps %d dead letters of consumer group %s: resend or delete them", setting, b.Messages, b.Group)
-	case p.Meta.Durable(): // without the group, the topic may keep them for the next one
-		return fmt.Sprintf("; %s keeps %d messages of topic %s for consumer group %s: consume or skip them", setting, b.Messages, b.Topic, b.Group)
-	}
-	return fmt.Sprintf("; %s keeps %d messages of topic %s for consumer group %s: consume them, or delete the group or topic",
-		setting, b.Messages, b.Topic, b.Group)
 }

@@ -153,6 +153,18 @@ func (t *Table) Reads(group, queue string) bool {
 	return slices.ContainsFunc(t.byQueue[queue], ofGroup) || slices.ContainsFunc(t.byQueue[Wildcard(lite.Topic(queue).Owner())], ofGroup)
 }
 
+// HasClients reports whether a group has any client.
+func (t *Table) HasClients(group string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for k := range t.clients {
+		if k.Group == group {
+			return true
+		}
+	}
+	return false
+}
+
 // Len returns the numbers of clients and of their subscriptions.
 func (t *Table) Len() (clients, subscriptions int) {
 	t.mu.Lock()

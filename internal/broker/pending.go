@@ -1,0 +1,69 @@
+package broker
+
+import (
+	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/broker/retain"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// Limits of the sample of the timers, of the open transactions, and of each delay level.
+const (
+	pendingCandidates = 1 << 16 // the oldest entries, from which the sample is taken
+	pendingSamples    = 16
+	pendingBytes      = 1 << 20
+)
+
+// pendingSizes estimates the size of the scheduled messages and open transactions. It waits for no
+// service, because their own refused appends call it.
+func (b *Broker) pendingSizes() []retain.Pending {
+	st := b.storage.Store()
+	list := b.tableSizes(&b.timerState.Guarded, retain.Pending{})
+	list = append(list, b.tableSizes(&b.transactions.State.Guarded, retain.Pending{Transactions: true})...)
+	for level := range b.delays.log.Levels() {
+		var positions []int64
+		next, end := b.delays.state.Pending(level)
+		for at := next; at < end; at += (end-next)/pendingSamples + 1 {
+			if units, _ := st.Units(message.ScheduleTopic, level, at, 1); len(units) > 0 {
+				positions = append(positions, units[0].Position)
+			}
+		}
+		list = append(list, b.extrapolate(retain.Pending{}, positions, end-next)...)
+	}
+	return list
+}
+
+func (b *Broker) tableSizes(table *logstate.Guarded, kind retain.Pending) []retain.Pending {
+	var positions []int64
+	entries := table.After(0, pendingCandidates)
+	for i := 0; i < len(entries); i += len(entries)/pendingSamples + 1 {
+		positions = append(positions, entries[i].Position)
+	}
+	return b.extrapolate(kind, positions, int64(table.Len()))
+}
+
+// extrapolate lets the records at some positions stand for a total number. It skips unreadable ones.
+func (b *Broker) extrapolate(kind retain.Pending, positions []int64, total int64) (list []retain.Pending) {
+	budget := pendingBytes
+	for _, position := range positions {
+		record, err := b.storage.Store().Record(position)
+		if err != nil {
+			continue
+		}
+		v := message.View(record)
+		topic := v.Topic()
+		if string(topic) == message.ScheduleTopic {
+			topic, _ = message.PropertyBytes(v.Properties(), message.PropRealTopic)
+		}
+		kind.Topic, kind.Bytes = string(topic), int64(len(record))
+		list = append(list, kind)
+		if budget -= len(record); budget <= 0 {
+			break
+		}
+	}
+	for i := range list {
+		n := int64(len(list))
+		list[i].Messages = (total + int64(i)) / n // they add up to total
+		list[i].Bytes *= list[i].Messages
+	}
+	return list
+}

@@ -1,0 +1,152 @@
+package retain
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// A topic without a subscription may be read through light queues. It keeps such a message only as
+// long as one of those does. A light queue without a subscription keeps all of its messages.
+
+const (
+	// maxKeptSingly limits the kept messages of a queue that are listed. All later ones are kept too.
+	maxKeptSingly = 1 << 16
+	// maxKeptWithoutLightQueues replaces it at a broker without light queues, which need not read
+	// a long backlog.
+	maxKeptWithoutLightQueues = 16
+)
+
+// selection is the messages that a queue keeps: the listed offsets, and all from end on.
+type selection struct {
+	offsets []int64 // sorted
+	end     int64
+}
+
+// lightCopy is the place of a message in a light queue.
+type lightCopy struct {
+	queue  string
+	offset int64
+}
+
+// keptMessage is a message of a topic without a subscription. Without copies, it stays.
+type keptMessage struct {
+	offset int64
+	copies []lightCopy
+}
+
+// queueScan is the kept messages of a queue below an offset. It is immutable.
+type queueScan struct {
+	origin scanOrigin
+	end    int64
+	kept   []keptMessage
+}
+
+// scanOrigin changes whenever an offset may name another message. A slave may still lack carried
+// messages, and begins an epoch when it becomes the master.
+type scanOrigin struct {
+	store       *store.Store
+	epoch       int64
+	incarnation string
+}
+
+// lightScanner finds the messages that their light queues no longer keep. It reads each record only once.
+type lightScanner struct {
+	policy      *Policy
+	store       *store.Store
+	keptFrom    map[string]int64            // by light queue: the first offset that a reader keeps
+	known, next map[store.QueueID]queueScan // of the previous scanner, and of this one
+	budget      int                         // bytes
+}
+
+func (p *Policy) newLightScanner() *lightScanner {
+	s := &lightScanner{policy: p, store: p.Storage.Store(), budget: maxListingBytes}
+	s.keptFrom, s.next = make(map[string]int64), make(map[store.QueueID]queueScan)
+	if known := p.scans.Load(); known != nil {
+		s.known = *known
+	}
+	return s
+}
+
+func isPlainLightQueue(topic string) bool { return message.IsLightQueue(topic) && !lite.IsQueue(topic) }
+
+// note must see every reader of a light queue before the first call of narrow.
+func (s *lightScanner) note(r reader) {
+	if r.expired || !isPlainLightQueue(r.queue.Topic) {
+		return
+	}
+	if from, ok := s.keptFrom[r.queue.Topic]; !ok || r.next < from {
+		s.keptFrom[r.queue.Topic] = r.next
+	}
+}
+
+// narrow removes from the reader of a queue without a subscription what only light queues have needed.
+func (s *lightScanner) narrow(r reader, stored store.Range) reader {
+	scan := s.scan(r.queue, stored)
+	s.next[r.queue] = scan
+	if int64(len(scan.kept)) == scan.end-stored.Min {
+		return r
+	}
+	r.only = &selection{offsets: make([]int64, len(scan.kept)), end: scan.end}
+	for i, m := range scan.kept {
+		r.only.offsets[i] = m.offset
+	}
+	r.next = scan.end
+	if len(scan.kept) > 0 {
+		r.next = scan.kept[0].offset
+	}
+	r.lag = int64(len(scan.kept)) + max(stored.Max-scan.end, 0)
+	return r
+}
+
+// scan updates and continues the previous scan of a queue.
+func (s *lightScanner) scan(q store.QueueID, stored store.Range) queueScan {
+	scan := queueScan{origin: scanOrigin{s.store, s.store.LastEpoch(), s.policy.Meta.Incarnation(q.Topic, q.ID)}, end: stored.Min}
+	if known := s.known[q]; known.origin == scan.origin && known.end <= s.store.MaxOffset(q.Topic, q.ID) {
+		scan.end = max(known.end, stored.Min)
+		scan.kept = slices.DeleteFunc(slices.Clone(known.kept), func(m keptMessage) bool { return m.offset < stored.Min || !s.keeps(m) })
+	}
+	limit := maxKeptSingly
+	if len(s.keptFrom) == 0 {
+		limit = maxKeptWithoutLightQueues
+	}
+	for scan.end < stored.Max && len(scan.kept) < limit && s.budget > 0 {
+		most := min(limit-len(scan.kept), 1024)
+		got, err := s.store.Get(store.GetRequest{Topic: q.Topic, QueueID: q.ID, Offset: scan.end, MaxMessages: most, MaxBytes: 1 << 20})
+		if err != nil || got.Next <= scan.end { // the rest is kept
+			break
+		}
+		for _, record := range got.Records {
+			s.budget -= len(record)
+			if m := keptMessageOf(record); s.keeps(m) {
+				scan.kept = append(scan.kept, m)
+			}
+		}
+		scan.end = got.Next
+	}
+	return scan
+}
+
+func keptMessageOf(v message.View) keptMessage {
+	m := keptMessage{offset: v.QueueOffset()}
+	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+	for name := range strings.SplitSeq(string(names), ",") {
+		if lite.IsQueue(name) { // its readers subscribe to the parent
+			return keptMessage{offset: m.offset}
+		}
+		if offset, ok := v.LightOffset(name); ok {
+			m.copies = append(m.copies, lightCopy{name, offset})
+		}
+	}
+	return m
+}
+
+func (s *lightScanner) keeps(m keptMessage) bool {
+	return len(m.copies) == 0 || slices.ContainsFunc(m.copies, func(c lightCopy) bool {
+		deleted := c.offset >= s.store.NextOffset(c.queue, 0)
+		return !deleted && c.offset >= max(s.keptFrom[c.queue], s.store.MinOffset(c.queue, 0))
+	})
+}
