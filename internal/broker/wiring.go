@@ -193,7 +193,8 @@ func (b *Broker) wireFeatures() {
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
 		IsDeleted: deleted.Has, CheckUnnamed: func(topic string) error { return b.lite.CheckUnnamed(topic) },
 	})
-	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events, Pending: b.pendingSizes, Full: func() { b.lite.Wake() }}
+	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events, Pending: b.pendingSizes}
+	b.retention.Full = func() { b.lite.Wake() }
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Events: cfg.Events,
 		Sources: b.currentSources, Paused: b.gate.Paused, Popped: b.popState.Progress,

@@ -113,7 +113,8 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 func (s *Service) checkGroup(ctx context.Context, q *protocol.SyncLiteRequest, settings lite.Group) error {
 	switch {
 	case settings.Parent == "" && s.readsQueues(q.Group): // a binding would shut out its gRPC consumers
-		return protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s", q.Group, lite.AttrParent)
+		return protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s",
+			q.Group, lite.AttrParent)
 	case settings.Parent == "":
 		return s.CheckBinding(ctx, q.Group, q.Topic)
 	case settings.Parent != q.Topic:
