@@ -147,7 +147,7 @@ type BrokerConfig struct {
 	// [1024; with Strict 32] (maxTransferCountOnMessageInMemory).
 	MaxPullMessages int
 	// CommitLogFileSize is the soft limit of a log file in bytes, at least 4 KiB
-	// [4 MiB, or a 64th of MaxBytes] (mappedFileSizeCommitLog). The newest file is kept in memory,
+	// [4 MiB, or a 64th of MaxBytes or of a small disk] (mappedFileSizeCommitLog). The newest file is kept in memory,
 	// which takes 2 to 4 times its size.
 	CommitLogFileSize int64
 	// CacheBytes sizes the cache for random reads of older messages, 1 MiB to 1 TiB
@@ -197,8 +197,9 @@ type BrokerConfig struct {
 	KeepUnconsumed bool
 	// MaxBytes limits the size of Dir, and is at least 4 MiB [no limit]; -1 = no limit. It acts like a
 	// disk of that size; see MinFreeBytes. With Durable or KeepUnconsumed, sends get ErrDiskFull until
-	// messages are consumed; they leave a sixth of it, and room to move the messages, for the records
-	// of consumers. Otherwise the oldest messages are deleted from two thirds.
+	// messages are consumed. They leave a sixth of it, or the room to deliver and retry the messages,
+	// so a message may take about a fifth. A directory that starts above it refuses sends and drains.
+	// Without those settings, the oldest messages are deleted from two thirds.
 	MaxBytes int64
 	// RetentionBytes deletes the oldest log files while the log is larger [no limit];
 	// -1 = no limit.

@@ -298,7 +298,7 @@ type DamageFound struct {
 type TransactionDiscarded struct {
 	EventBase
 	Topic, ProducerGroup, TransactionID string
-	Reason                              string // "checks" (BrokerConfig.TransactionMaxChecks), "age" (no producer after 72 h), "space" (MinFreeBytes, MaxBytes)
+	Reason                              string // "checks" (BrokerConfig.TransactionMaxChecks), "age" (no producer after 72 h)
 }
 
 // emitter passes events to one OnEvent function. A nil emitter drops them.

@@ -64,7 +64,8 @@ type BrokerStatus struct {
 	OpenTransactions int // prepared, and not yet committed, rolled back or discarded
 	PendingTimers    int // messages waiting for their Delay or DeliverAt
 	// PinnedPosition is the oldest record that is still to be delivered; 0 = none. Retention
-	// stops there. PinnedBy is "transaction", "timer", "delay level" (which includes retries),
+	// stops there until the master has moved it. PinnedBy is "transaction", "delay level" (which
+	// includes retries), "timer" (which includes moved delay levels),
 	// "popped message", or "replay" while the broker has not been able to read its log.
 	PinnedPosition int64
 	PinnedBy       string

@@ -49,15 +49,28 @@ type appender struct {
 type AppendOptions struct {
 	// NoWait acknowledges after the write, even with Config.SyncFlush. Java: Message.isWaitStoreMsgOK.
 	NoWait bool
-	// UseReserve accepts the append until half of Config.MinFreeBytes is left. It is for
-	// records that let Config.KeepFrom advance, without which no space could be freed.
+	// Purpose decides how much free space the append must leave.
+	Purpose Purpose
+	// UseReserve is short for the Purpose ForDelivery.
 	UseReserve bool
-	// Frees accepts the append while the disk has room for it at all. It is for a small record
-	// without which no space could be freed.
+	// Frees is short for the Purpose ForCleaning.
 	Frees bool
+	// Serves, with ForDelivery or ForReceipt, is the position of the oldest record that the batch
+	// helps to finish; 0 = none. The last bytes of a disk that cannot be cleaned are for the oldest files.
+	Serves int64
 	// Callers is how many independent callers wait for the batch; 0 = 1. A write that needs an
 	// fsync waits briefly for as many callers as the last fsync has released.
 	Callers int
+}
+
+func (o AppendOptions) purpose() Purpose {
+	switch {
+	case o.Frees:
+		return ForCleaning
+	case o.UseReserve:
+		return max(o.Purpose, ForDelivery)
+	}
+	return o.Purpose
 }
 
 // Appended locates the first record of a batch. The other records follow consecutively.
@@ -90,6 +103,9 @@ func (s *Store) Append(ctx context.Context, b *Batch, opt AppendOptions) (Append
 	return s.appender.appendBatch(ctx, b, s.cfg.SyncFlush && !opt.NoWait && !s.cfg.Throwaway, opt)
 }
 
+// remeasureTimeout is how long a message waits for a measurement before it is refused.
+const remeasureTimeout = 500 * time.Millisecond
+
 // appendBatch implements Append. With wait it returns only when the batch is synced.
 func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt AppendOptions) (Appended, error) {
 	if a.flusher.backpressure.on.Load() {
@@ -102,16 +118,14 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 	q := a.queues.Find(b.topic, int(b.queueID))
 
 	a.mu.Lock()
-	if err := a.mu.refuse; err != nil && !a.reserveLeftLocked(b, opt) {
+	if err := a.refusalLocked(opt.purpose()); err != nil {
 		a.mu.Unlock()
-		if (opt.Frees || opt.UseReserve && b.compacts != nil) && a.flusher.repairInReserve(ctx.Done()) {
+		if opt.purpose() >= ForReceipt && a.flusher.repairInReserve(ctx.Done()) {
 			return a.appendBatch(ctx, b, wait, opt)
 		}
 		b.recycle()
-		// Space may be free again. The janitor requests the records that free space, so their refusal must not wake
-		// it.
-		if errors.Is(err, ErrDiskFull) && !opt.UseReserve && !opt.Frees {
-			a.signals.wakeJanitor()
+		if errors.Is(err, ErrDiskFull) {
+			a.guard.noteRefusal(opt.purpose())
 		}
 		return Appended{}, err
 	}
@@ -122,10 +136,16 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 			return Appended{}, err
 		}
 	}
-	if err := a.guard.admitLocked(b, opt); err != nil {
+	if err := a.admitLocked(b, opt); err != nil {
 		a.mu.Unlock()
+		// The ledger overestimates the appends since the last measurement.
+		mayFit := opt.purpose() == ForMessage && !b.remeasured && a.guard.ledger.hasUnseen()
+		if mayFit && a.guard.awaitMeasurement(ctx, remeasureTimeout) == nil {
+			b.remeasured = true
+			return a.appendBatch(ctx, b, wait, opt)
+		}
 		b.recycle()
-		a.signals.wakeJanitor()
+		a.guard.noteRefusal(opt.purpose())
 		return Appended{}, err
 	}
 	result := a.assignLocked(b, q, millis)
@@ -156,9 +176,6 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 func (a *appender) write(g *group) error {
 	defer func() {
 		for i, b := range g.batches {
-			if a.cfg.MaxBytes > 0 {
-				a.guard.written.Add(a.guard.diskBytes(b))
-			}
 			b.recycle()
 			g.batches[i] = nil
 		}
@@ -321,23 +338,34 @@ func (a *appender) setNoEpoch(v bool) {
 	a.refuseLocked()
 }
 
-// reserveLeftLocked reports whether only the guard refuses appends, and enough of its minimum
-// is free for a batch that may use it. Store.Carry has checked the space for its batches, which free more.
-func (a *appender) reserveLeftLocked(b *Batch, opt AppendOptions) bool {
-	switch {
-	case opt.Frees:
-		return a.fitsLocked(int64(b.bytes))
-	case opt.UseReserve && b.compacts != nil && !b.rolls:
-		return a.fitsLocked(int64(b.bytes) / 2) // a step may take half of the free space
+// refusalLocked returns the error for an append before its admission. A full store refuses only new messages here.
+func (a *appender) refusalLocked(p Purpose) error {
+	if p != ForMessage && a.onlyFullLocked() {
+		return nil
 	}
-	_, guarded := a.mu.refuse.(*DiskFullError)
-	return opt.UseReserve && guarded && !a.mu.noEpoch && a.guard.free.Load() >= a.guard.reserveFloor(a.guard.min.Load(), opt)
+	return a.mu.refuse
+}
+
+// onlyFullLocked reports whether the disk guard refuses appends, and nothing else does.
+func (a *appender) onlyFullLocked() bool {
+	_, full := a.mu.refuse.(*DiskFullError)
+	return full && !a.mu.noEpoch
+}
+
+func (a *appender) admitLocked(b *Batch, opt AppendOptions) error {
+	if !a.guard.active() {
+		return nil
+	}
+	return a.guard.ledger.admit(b, opt, a.mu.next+int64(len(b.records))-1)
 }
 
 // fitsLocked reports whether only the guard refuses a write that frees space, and the write fits.
-func (a *appender) fitsLocked(bytes int64) bool {
-	_, guarded := a.mu.refuse.(*DiskFullError)
-	return guarded && !a.mu.noEpoch && a.guard.usableBytes() >= min(4*bytes, a.guard.min.Load()/2)
+func (a *appender) fitsLocked(bytes int64) bool { return a.onlyFullLocked() && a.guard.fits(bytes) }
+
+func (a *appender) nextPosition() int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.next
 }
 
 // rollIdle starts an empty file, so that the last one can be deleted. It does nothing while a write is in flight.

@@ -36,6 +36,8 @@ type Batch struct {
 	rolls    bool                // see appender.beginWrite
 	counter  *atomic.Int64       // see Number
 
+	remeasured bool // its admission has waited for a measurement
+
 	// Set by Append, under appender.mu.
 	queue     *consumequeue.Queue
 	offset    int64 // queue offset of the first record that gets one
@@ -172,6 +174,7 @@ func (b *Batch) Reset() {
 	b.buf, b.records, b.hashes = b.buf[:0], b.records[:0], b.hashes[:0]
 	b.bytes, b.silent, b.drop = 0, 0, false
 	b.format, b.counter, b.number = 0, nil, 0
+	b.remeasured = false
 	clear(b.light)
 	b.light, b.compacts, b.rolls = b.light[:0], nil, false
 }

@@ -43,7 +43,7 @@ const (
 // group holds batches that are written together.
 type group struct {
 	batches []*Batch
-	bytes   int
+	room    int64 // bytes until it is full
 	entries int
 	callers int
 	waiters int // callers that wait for the sync
@@ -73,7 +73,7 @@ type group struct {
 func (g *group) complete() bool { return g.expected > 0 && g.callers >= g.expected }
 
 func (g *group) full() bool {
-	return g.act != nil || g.bytes >= maxGroupBytes || g.entries >= maxGroupEntries
+	return g.act != nil || g.room <= 0 || g.entries >= maxGroupEntries
 }
 
 // role is what a caller of Append does for its group.
@@ -108,8 +108,11 @@ func (a *appender) joinLocked(b *Batch, wait bool, callers int) (*group, role) {
 		a.mu.pending = append(a.mu.pending, g)
 	}
 	a.mu.writing = true
+	if len(g.batches) == 0 {
+		g.room = a.cfg.writeBytes()
+	}
 	g.batches = append(g.batches, b)
-	g.bytes += b.bytes
+	g.room -= int64(b.bytes)
 	g.entries += len(b.records)
 	if !wait {
 		callers = 1 // only the wait for an fsync's callers takes time
@@ -347,7 +350,7 @@ func (a *appender) exclusiveFreeing(ctx context.Context, bytes int64, before, ac
 	if errors.Is(err, ErrNoEpoch) || bytes > 0 && a.fitsLocked(bytes) { // only appends need an epoch
 		err = nil
 	}
-	if _, guarded := err.(*DiskFullError); guarded && a.cfg.ReplicateInReserve && a.guard.free.Load() >= a.guard.min.Load()/4 {
+	if _, guarded := err.(*DiskFullError); guarded && a.guard.allowsReplication() {
 		err = nil
 	}
 	if err == nil && before != nil {

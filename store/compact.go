@@ -70,15 +70,20 @@ func (s *Store) Compact(ctx context.Context, c Compaction) error {
 		return nil
 	}
 	c.UpTo = min(c.UpTo, cm.dispatcher.dispatched.Load())
-	r := removal{why: DeletedForCompaction, rules: cm.retention.rules(), below: map[*consumequeue.Queue]int64{q: math.MaxInt64}}
-	err := cm.retention.admit(&r)
+	run, err := cm.newRun(q, c)
 	if err == nil {
-		err = (&compactionRun{Compaction: c, compactor: cm, q: q, now: nowMillis(), held: r.below[q]}).run(ctx)
+		err = run.run(ctx)
 	}
 	if cm.queues.UnlessDropped(q, err) != nil {
 		return fmt.Errorf("store: compact topic %q queue %d: %w", c.Queue.Topic, c.Queue.ID, err)
 	}
 	return nil
+}
+
+func (cm *compactor) newRun(q *consumequeue.Queue, c Compaction) (*compactionRun, error) {
+	r := removal{why: DeletedForCompaction, rules: cm.retention.rules(), below: map[*consumequeue.Queue]int64{q: math.MaxInt64}}
+	err := cm.retention.admit(&r)
+	return &compactionRun{Compaction: c, compactor: cm, q: q, now: nowMillis(), held: r.below[q]}, err
 }
 
 // compactionRun is one Compact.
@@ -205,10 +210,7 @@ func (c *compactionRun) copyAll(ctx context.Context, kept []candidate) error {
 // copy appends copies of the first records, and returns their number.
 func (c *compactionRun) copy(ctx context.Context, kept []candidate) (int, error) {
 	var units []consumequeue.Unit
-	limit := int64(maxCopiesSize)
-	if c.cfg.capacity > 0 { // a batch can overfill a file, which a later step must copy at once
-		limit = min(limit, c.cfg.capacity/filesPerLimit/4)
-	}
+	limit := c.cfg.writeBytes()
 	for bytes := 0; len(units) < min(len(kept), maxCopies) && int64(bytes) < limit; {
 		e := kept[len(units)]
 		units, bytes = append(units, consumequeue.Unit{Position: e.position, Size: e.size}), bytes+int(e.size)

@@ -8,8 +8,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 
@@ -18,19 +16,15 @@ import (
 
 const (
 	// maxCarried limits the survivors of carried queues, which take 32 bytes each in memory and
-	// in the checkpoint. Beyond it, kept records stay in their files.
+	// in the checkpoint. Beyond it, kept records stay in their files until appends wait for space.
 	maxCarried = 4 << 20
 	// maxCarryStep is the size of the copies after which their old files are deleted.
 	maxCarryStep = 32 << 20
-	// carryStepMillis is more than the time between two steps.
-	carryStepMillis = 3000
-	// sizeSamples is the number of consume-queue blocks from which a size is estimated.
-	sizeSamples = 8
 )
 
 // Carry applies Config.Rules. It removes the records that have outlived their queue's retention.
 // It also moves kept records, with their queue offsets and store times, from the oldest files to
-// the end of the log if that frees enough space. Call it after Config.CarryDue, in the store that
+// the end of the log if that frees enough space, and calls Config.MovePins for those files. Call it after Config.CarryDue, in the store that
 // others replicate. write is Compaction.Append.
 //
 // Calls must not overlap with each other or with [Store.Compact]. Errors: those of Compact. No
@@ -40,13 +34,16 @@ func (s *Store) Carry(ctx context.Context, write func(context.Context, *Batch) e
 	queues := cm.retention.ruledQueues() // before the rules, which may belong to a new topic of the same name
 	c := carrier{compactor: cm, ctx: ctx, write: write, ruled: queues, rules: cm.retention.rules()}
 	err := c.expire()
+	if c.swept { // a step reads the queues that the sweeps change
+		err = cmp.Or(err, cm.flusher.sync(ctx))
+	}
 	if wanted := cm.retention.blocked.Swap(nil); wanted != nil {
 		err = errors.Join(err, cm.guard.withReserve(func() error { return c.carry(*wanted) }))
 	}
 	if !c.moved {
 		err = errors.Join(err, c.reclaim())
 	}
-	if c.swept {
+	if c.swept || c.moved {
 		err = cmp.Or(err, cm.flusher.sync(ctx))
 		cm.signals.wakeJanitor()
 	}
@@ -114,137 +111,95 @@ func (c *carrier) reclaim() error {
 // carry enables one step of a deletion. The next step waits until these files are deleted, so copies take little
 // space, and none are wasted while something else keeps the files.
 func (c *carrier) carry(wanted Deletion) error {
-	files := c.log.Files()
-	n := c.log.Search(files, wanted.Last+1)
-	if n <= 0 {
+	files, plan := c.log.Files(), c.guard.ledger.state().plan
+	if plan.least > 0 && plan.files == 0 { // appends wait, and only compacted queues may have more garbage
+		found, err := c.findLatest(c.ctx)
+		if found {
+			c.signals.wakeJanitor()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if plan.least > 0 && plan.files > 0 { // appends wait for space, whatever else wants the files
+		wanted.Reason = DeletedForSpace
+	}
+	if c.log.Search(files, wanted.Last+1) <= 0 || wanted.Reason == DeletedForSpace && plan.files == 0 {
 		return nil
 	}
 	needs, err := c.retention.needs(c.ruled, c.rules, wanted.Reason)
 	if err != nil {
 		return err
 	}
-	compacted, err := c.reader.compactionPin()
+	var compacted int64
+	if wanted.Reason == DeletedForCompaction || wanted.Reason == DeletedForSpace {
+		if compacted, err = c.reader.compactionPin(); err != nil {
+			return err
+		}
+	}
+	pins := c.cfg.pins()
+	oldest := oldestOf(needs, pins)
+	if oldest >= files[1].Base && (compacted == 0 || compacted >= files[1].Base) {
+		return nil
+	}
+	s, err := c.retention.surveyor.count(needs, pins, c.rules, wanted.Reason)
 	if err != nil {
 		return err
 	}
-	blocks := func(e need) bool { return e.pin < files[1].Base }
-	if !slices.ContainsFunc(needs, blocks) && (wanted.Reason != DeletedForCompaction || compacted == 0 || compacted >= files[1].Base) {
+	n := c.step(s, wanted, plan)
+	if n == 0 {
 		return nil
 	}
-	if n, err = c.step(files, n, needs, wanted.Reason); n == 0 {
-		return err
+	upTo := s.files[n].Base - 1
+	if compacted > 0 && compacted <= upTo && c.cfg.CompactionDue != nil {
+		c.cfg.CompactionDue(Deletion{Reason: DeletedForCompaction, Files: n, First: s.files[0].Base, Last: upTo})
 	}
-	upTo := files[n].Base - 1
-	if wanted.Reason == DeletedForCompaction && compacted > 0 && compacted <= upTo && c.cfg.CompactionDue != nil {
-		c.cfg.CompactionDue(Deletion{Reason: wanted.Reason, Files: n, First: files[0].Base, Last: upTo})
+	if oldestOf(nil, pins) <= upTo {
+		c.moved = true
+		if err := c.cfg.MovePins(c.ctx, upTo); err != nil {
+			return err
+		}
 	}
 	return c.move(slices.DeleteFunc(needs, func(e need) bool { return e.pin > upTo }), upTo, wanted.Reason)
 }
 
-// step returns how many of the first n files to empty now, or 0 if copying is not worth it or lacks the space.
-func (c *carrier) step(files []*commitlog.File, n int, needs []need, why DeletionReason) (int, error) {
-	// At most half of a stretch of the log is copied, which limits both the copying and the disk use. A nearly full
-	// disk justifies more copying, also to free space after the wanted files. While appends are refused, so does any
-	// gain of a fifth of the minimum, or a smaller one that lets POP resume: it stops at half of the minimum.
-	free, least, pledged := c.guard.usableBytes(), c.guard.min.Load(), c.guard.pledged.Load()
-	refusing := why == DeletedForSpace && free > 0 && free < least+pledged
-	stretch, eighths := n, int64(4)
-	if why == DeletedForSpace {
-		stretch, eighths = len(files)-1, 7
-	}
-	room := int64(maxCarried)
-	for _, q := range c.ruled {
-		room -= int64(q.SurvivorCount())
-	}
-	for ; stretch > 0; stretch /= 2 {
-		m, err := c.measure(needs, files[:stretch+1])
-		if err != nil {
-			return 0, err
-		}
-		if why == DeletedForCompaction {
-			m.bytes += c.reader.compactedBytes()
-		}
-		size, growth := files[stretch].Header.Bytes-files[0].Header.Bytes, min(m.growth, pledged)
-		fits := free == 0 || free-growth >= min(least/8, free/2) // the gain may be in the last file
-		gain, lack := size-m.bytes+growth, least/2+pledged-free
-		if fits && (8*m.bytes <= eighths*size || refusing && (gain >= least/5 || lack > 0 && gain >= lack+least/32)) {
-			break
-		}
-	}
-	space := int64(math.MaxInt64)
-	if free > 0 { // the rest stays for acknowledgements
-		space = max(free-least/8*5, free/2)
-	}
-	for n = min(n, stretch); n > 0; n /= 2 {
-		m, err := c.measure(needs, files[:n+1])
-		if err != nil {
-			return 0, err
-		}
-		if m.bytes == 0 || m.originals <= max(room, 0) && m.bytes <= space && (m.bytes <= min(maxCarryStep, space/4) || n == 1) {
-			break
-		}
-	}
-	if refusing && n > 0 {
-		c.guard.carriesUntil.Store(nowMillis() + carryStepMillis)
-	}
-	return n, nil
-}
-
-// moving is an estimate of what it takes to move records.
-type moving struct {
-	originals int64 // records that have never been copied
-	bytes     int64 // of the log
-	growth    int64 // the part of bytes that the records do not take yet
-}
-
-// measure estimates the move of the needed records out of all files but the last. It includes a
-// sweep for each file, or a log that holds nothing else would be copied again and again.
-func (cm *compactor) measure(needs []need, files []*commitlog.File) (m moving, _ error) {
-	upTo := files[len(files)-1].Base - 1
+// oldestOf returns the position of the oldest record that a step would move.
+func oldestOf(needs []need, pins []pin) int64 {
+	oldest := int64(math.MaxInt64)
 	for _, e := range needs {
-		if e.pin > upTo {
-			continue
-		}
-		var copies int64
-		first := e.q.EachSurvivor(e.from, upTo, func(v consumequeue.Survivor) {
-			if e.includes(v.Offset) {
-				copies, m.bytes = copies+1, m.bytes+int64(v.Size)+commitlog.Headroom
-			}
-		})
-		end, err := cm.reader.offsetAt(e.q, upTo+1)
-		if err != nil {
-			return m, err
-		}
-		size, err := cm.reader.meanSize(e.q, first, end)
-		if err != nil {
-			return m, err
-		}
-		originals, sweep := e.count(first, end), int64(commitlog.Headroom+sweepFixed+len(e.q.Key.Topic))
-		bytes, steps := originals*(size+copyFixed+commitlog.Headroom), int64(len(files)-1)
-		m.originals, m.bytes = m.originals+originals, m.bytes+bytes+min(originals+copies, steps)*sweep
-		if lite.IsQueue(e.q.Key.Topic) { // the original counts for the parent
-			m.growth += bytes + min(originals, max(steps-copies, 0))*sweep
-		} else {
-			m.growth += originals * copyFixed
+		oldest = min(oldest, e.pin)
+	}
+	for _, p := range pins {
+		if p.isRecord() {
+			oldest = min(oldest, p.position)
 		}
 	}
-	return m, nil
+	return oldest
 }
 
-// meanSize estimates the size of the original records in a range of offsets from samples.
-func (rd *reader) meanSize(q *consumequeue.Queue, first, end int64) (int64, error) {
-	var sampled, size int64
-	for at := first; at < end; {
-		units, err := rd.denseUnits(q, at, int(end-at))
-		if err != nil {
-			return 0, err
-		}
-		for _, u := range units {
-			sampled, size = sampled+1, size+int64(u.Size)
-		}
-		at += max((end-first)/sizeSamples, int64(len(units)), 1)
+// step returns how many files to empty now, or 0 if copying is not worth it or lacks the space.
+func (c *carrier) step(s *survey, wanted Deletion, plan cleaningPlan) int {
+	state := c.guard.ledger.state()
+	n := max(c.log.Search(s.files, wanted.Last+1), 0)
+	reach := s.reach(state.usable)
+	if wanted.Reason == DeletedForSpace { // the gain may be after the wanted files
+		n = min(n, plan.stretch(s, reach))
+	} else { // copying at most half limits both the copying and the disk use
+		n = s.stretchWithin(4, min(n, reach))
 	}
-	return size / max(sampled, 1), nil
+	budget := min(cmp.Or(plan.budget, maxCarryStep), state.usable)
+	n, sum := s.step(n, budget)
+	survivors := sum.originals
+	for _, q := range c.ruled {
+		survivors += int64(q.SurvivorCount())
+	}
+	if appendsWait := plan.least > 0; sum.originals > 0 && survivors > maxCarried && !appendsWait {
+		return 0
+	}
+	if n > 0 {
+		c.guard.ledger.beginStep(max(budget, state.load.step))
+	}
+	return n
 }
 
 // move copies the needed records up to a position, and sweeps their queues. A queue that fails
@@ -290,17 +245,22 @@ func (c *carrier) copy(e need, upTo int64) (floor int64, err error) {
 			kept = append(kept, candidate{offset: v.Offset, position: v.Position, size: v.Size})
 		}
 	})
-	for at < floor {
-		units, err := c.reader.denseUnits(e.q, at, int(min(floor-at, consumequeue.BlockUnits)))
-		if len(units) == 0 {
-			return 0, cmp.Or(err, errQueueDropped)
+	// A crash must not cost the space of a step, so the copies of an unfinished one are used.
+	copiedTo := make(map[int64]int64)
+	for _, v := range e.q.Unswept() {
+		copiedTo[v.Offset] = v.Position
+	}
+	keep := func(u Unit) {
+		if copiedTo[u.Offset] <= upTo {
+			kept = append(kept, candidate{offset: u.Offset, position: u.Position, size: int32(u.Size)})
 		}
-		for _, u := range units {
-			if u.Size > 0 && e.includes(u.Offset) { // without a size its record is lost
-				kept = append(kept, candidate{offset: u.Offset, position: u.Position, size: int32(u.Size)})
-			}
-		}
-		at += int64(len(units))
+	}
+	at = max(at, e.q.Bounds().Min)
+	if err := c.reader.eachUnitAt(e.q, e.listed(at, floor), keep); err != nil {
+		return 0, err
+	}
+	if err := c.reader.eachUnitIn(e.q, max(at, e.sparseTo), floor, keep); err != nil {
+		return 0, err
 	}
 	return floor, c.runFor(e.q).copyAll(c.ctx, kept)
 }

@@ -2,8 +2,10 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"time"
 
@@ -36,7 +38,8 @@ type Config struct {
 	ID              int64
 
 	// FileSize is the size in bytes after which the store starts a new commit-log file. 0 means
-	// 4 MiB. The minimum is 4 KiB. RocketMQ: mapedFileSizeCommitLog.
+	// 4 MiB, which a file system below 256 MiB reduces to a 64th of its size. The minimum is 4 KiB.
+	// RocketMQ: mapedFileSizeCommitLog.
 	FileSize int64
 	// SyncFlush acknowledges an append after its fsync instead of after its write. RocketMQ:
 	// flushDiskType=SYNC_FLUSH.
@@ -63,17 +66,20 @@ type Config struct {
 	// MinFreeBytes is the free disk space below which appends fail with [ErrDiskFull]. Reads continue.
 	// Below four times this value, the store deletes as many of the oldest commit-log files as
 	// necessary, even unexpired and unread ones, but never the last. It deletes none if deleting all
-	// would not suffice. A negative value or Throwaway disables both checks.
+	// would not suffice, and stops if deleting frees nothing. Kept records may need more free space,
+	// and the appends that finish them less; see [Purpose]. A negative value or Throwaway disables both checks.
 	//
 	// 0 means 256 MiB. Unless FreeBytes is set, that is at most a sixth of the file system, and files
 	// are deleted only below a third.
 	MinFreeBytes int64
 	// MaxBytes limits the size of Dir, as if it were a file system of that size with the default
-	// MinFreeBytes. It is at least 16 times FileSize. 0 or less means no limit.
+	// MinFreeBytes. It is at least 16 times FileSize. 0 or less means no limit. A directory that is
+	// opened above it refuses only [ForMessage].
 	MaxBytes int64
 	// ReplicateInReserve lets [Store.Replicate] and [Store.BeginEpoch] continue until a quarter of
 	// MinFreeBytes is left. With Rules that hold records, space is freed only by further records.
 	// Batches that add no message to a queue are replicated while they fit; see [Store.WithReserve].
+	// It also declares that Rules may hold any new record, so each is admitted at the cost of keeping it.
 	ReplicateInReserve bool
 	// FreeBytes returns the bytes available to an unprivileged user on the disk of dir. Nil
 	// queries the operating system. It runs on its own goroutine, one call at a time. While it
@@ -134,6 +140,14 @@ type Config struct {
 	// Rules is called like KeepFrom, and by [Store.Carry] and [Store.Compact]. It returns the
 	// queues whose records have a [Rule]. Retention follows those returned after KeepFrom.
 	Rules func() map[QueueID]Rule
+	// Pins, together with MovePins, names what KeepFrom keeps and the owner can write again. It is
+	// called like Rules. It yields the position of a message record with 0, or with -1 if MovePins
+	// will drop it. Or it yields a position with the bytes of other state, which the owner writes
+	// again by itself after a call of KeepFrom.
+	Pins func() iter.Seq2[int64, int64]
+	// MovePins is called by [Store.Carry]. It appends the message records of Pins up to a position
+	// again, with the Purpose [ForCleaning], so that KeepFrom passes them.
+	MovePins func(ctx context.Context, upTo int64) error
 	// CarryDue is called like KeepFrom when [Store.Carry] may have work. It must not block.
 	CarryDue func()
 	// Removed is called like Rules with the offsets that retention is about to remove from queues,
@@ -166,6 +180,7 @@ type Config struct {
 
 	// Set by withDefaults and fitDisk.
 	scalesToDisk bool  // MinFreeBytes and FreeBytes are the defaults
+	hasFreeBytes bool  // FreeBytes is not the default
 	trimBelow    int64 // free bytes of the disk below which old files are deleted
 	capacity     int64 // the bytes that Dir can take; 0 = unknown
 }
@@ -182,7 +197,7 @@ func (c Config) withDefaults() Config {
 	if c.Throwaway {
 		c.MinFreeBytes = -1
 	}
-	if c.FreeBytes == nil {
+	if c.hasFreeBytes = c.FreeBytes != nil; !c.hasFreeBytes {
 		c.FreeBytes = freeBytes
 	}
 	c.CleanInterval = cmp.Or(c.CleanInterval, DefaultCleanInterval)
@@ -222,6 +237,9 @@ func (c Config) validate() error {
 	}
 	if c.MaxBytes > 0 && c.MaxBytes/16 < c.FileSize {
 		bad("Config.MaxBytes is %d: must be at least 16 times FileSize, or 0 for no limit", c.MaxBytes)
+	}
+	if (c.Pins == nil) != (c.MovePins == nil) {
+		bad("only one of Config.Pins and Config.MovePins is set: set both or neither")
 	}
 	if c.CacheBytes != -1 && c.CacheBytes < MinCacheBytes {
 		bad("Config.CacheBytes is %d: must be at least %d bytes, -1 for no cache, or 0 for the default", c.CacheBytes, MinCacheBytes)

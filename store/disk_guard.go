@@ -1,9 +1,10 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 )
 
 // The disk guard measures the free space and refuses appends before the disk is full, because a full disk affects
-// more than this store. Before that, the oldest files are deleted if that frees enough; see space. Reads
+// more than this store. Before that, the oldest files are deleted if that frees enough; see space_rule.go. Reads
 // continue, and appends resume as soon as there is space.
 //
 // It measures at Open, every Config.CleanInterval, when this store may have used a part of the allowed space, and
@@ -24,9 +25,14 @@ type DiskFullError struct {
 	Free, Min int64  // free and required bytes
 	Max       int64  // Config.MaxBytes if the space is that below it, and 0 if it is the disk's
 	Used      int64  // with Max, the size of Dir, which may exceed Max
+	Oversized bool   // the append would be refused by an empty store too
 }
 
 func (e *DiskFullError) Error() string {
+	if e.Oversized {
+		return fmt.Sprintf("store: %v: the batch is too large for %s: it needs %d KiB free; raise Config.MaxBytes or use a larger disk",
+			ErrDiskFull, e.Dir, e.Min>>10)
+	}
 	if e.Max > 0 {
 		return fmt.Sprintf("store: %v: %s takes %d of at most %d KiB (Config.MaxBytes), and %d KiB must stay free; reads continue",
 			ErrDiskFull, e.Dir, e.Used>>10, e.Max>>10, e.Min>>10)
@@ -55,45 +61,44 @@ type diskGuard struct {
 	configBytes atomic.Int64 // size of the owner's files, which the reserve includes
 	reservedAt  int64        // first position of the last file when the janitor sized the reserve
 
+	ledger ledger
+	// Hooks: appender.nextPosition, dispatcher.dispatched, and from the start of the janitor on retention.surveyForSpace.
+	nextPosition, dispatched func() int64
+	count                    func() (*survey, error)
+
 	// At the last measurement: the free space and the minimum of the tighter limit, and the free
 	// space of the disk. A free space is 0 if it is unknown.
-	free, min, diskFree, pledged atomic.Int64
-	// Until this time in Unix milliseconds, Store.Carry counts as copying on a full disk, for which it
-	// needs the pledged space. Each step extends it.
-	carriesUntil atomic.Int64
-	usesPledge   atomic.Bool // see notePledgeUse
-	// pledge is retention.pledgedBytes from the start of the janitor on.
-	pledge func(spare int64) int64
-
-	// For Config.MaxBytes: the diskBytes of the batches that were admitted, those of the batches whose write has
-	// ended, and the sum at which the directory is full.
-	admitted         int64 // guarded by appender.mu
-	written, ceiling atomic.Int64
+	free, min, diskFree atomic.Int64
+	tight               atomic.Bool  // a limit was near the space that it needs
+	measuredAt          atomic.Int64 // Unix milliseconds
+	near                atomic.Bool  // a limit was near enough for a survey
+	// awaited is closed after the next measurement that begins; nil while no caller waits.
+	awaited atomic.Pointer[chan struct{}]
 
 	next int64 // total written bytes at which to measure again; owned by the leader
 
 	// Owned by the janitor, or by Open and Close. probe is the running or uncollected call of FreeBytes, or nil.
 	probe *diskProbe
 	// fresh is the last measurement until a deletion has used it. It does not include the space that one frees.
-	fresh         []space
-	tight         space // the tighter limit, when it was last known
-	stalledAt     int64 // since when appends with UseReserve are refused without a step of Store.Carry; 0 = they are not
-	warnedUnknown bool  // it was logged that the free space is unknown
-	warnedShort   bool  // it was logged that deleting would not suffice
+	fresh          *spaceState
+	tightest       limit           // when it was last known
+	verdict        *verdict        // until conclude
+	measuring      []chan struct{} // values of awaited that conclude closes
+	unfreed        unfreed
+	deletesForDisk bool // the deletion for the last measurement is for the disk, not only for Config.MaxBytes
+	warnedUnknown  bool // it was logged that the free space is unknown
+	warnedShort    bool // it was logged that deleting would not suffice
 }
 
 // diskProbe is one call of Config.FreeBytes.
 type diskProbe struct {
-	begun time.Time
-	done  chan struct{} // closed when the other fields are set
-	free  int64
-	err   error
-}
-
-// isTight reports whether a limit was near its minimum at the last measurement.
-func (g *diskGuard) isTight() bool {
-	free := g.free.Load()
-	return free > 0 && free < g.min.Load()/2*3+g.pledged.Load()
+	begun   time.Time
+	awaited *chan struct{}
+	seen    int64         // the last position that was dispatched then
+	written int64         // all that the log had ever held then
+	done    chan struct{} // closed when the other fields are set
+	free    int64
+	err     error
 }
 
 // active reports whether the guard has a limit to watch.
@@ -103,7 +108,7 @@ func (g *diskGuard) active() bool { return g.cfg.MinFreeBytes > 0 || g.cfg.MaxBy
 func (g *diskGuard) measure() {
 	if g.cfg.MinFreeBytes <= 0 {
 		if g.active() {
-			g.noteFree(0, nil)
+			g.noteFree(g.beginMeasurement(), 0, nil)
 		}
 		return
 	}
@@ -112,15 +117,16 @@ func (g *diskGuard) measure() {
 		case <-g.probe.done:
 			probe := g.probe
 			g.probe = nil
-			g.noteFree(probe.free, probe.err)
+			g.noteFree(probe, probe.free, probe.err)
 		default:
 			if time.Since(g.probe.begun) >= g.cfg.CleanInterval {
-				g.noteFree(0, errNoResult)
+				g.noteFree(g.beginMeasurement(), 0, errNoResult)
 			}
 		}
 		return
 	}
-	probe := &diskProbe{begun: time.Now(), done: make(chan struct{})}
+	probe := g.beginMeasurement()
+	probe.done = make(chan struct{})
 	g.probe = probe
 	go func() {
 		defer g.signals.wakeJanitor()
@@ -141,6 +147,17 @@ func (g *diskGuard) measure() {
 	}()
 }
 
+func (g *diskGuard) beginMeasurement() *diskProbe {
+	g.measuredAt.Store(nowMillis())
+	seen := g.dispatched()
+	g.ledger.beginMeasurement(g.nextPosition())
+	probe := &diskProbe{begun: time.Now(), seen: seen, awaited: g.awaited.Swap(nil)}
+	if f := g.log.Active(); f != nil {
+		probe.written = f.Header.Bytes + f.Bytes()
+	}
+	return probe
+}
+
 // measureFirst measures the free space during Open.
 func (g *diskGuard) measureFirst() {
 	g.min.Store(g.cfg.MinFreeBytes)
@@ -148,8 +165,9 @@ func (g *diskGuard) measureFirst() {
 	if g.awaitProbe(openTimeout) {
 		g.measure()
 	} else if g.cfg.MaxBytes > 0 {
-		g.noteFree(0, errNoResult)
+		g.noteFree(g.beginMeasurement(), 0, errNoResult)
 	}
+	g.conclude(false)
 }
 
 // awaitProbe waits for the running call of Config.FreeBytes, and reports whether it has returned.
@@ -170,87 +188,74 @@ func (g *diskGuard) awaitProbe(patience time.Duration) bool {
 
 // noteFree acts on a measurement of the disk, and adds one of the directory. After an error the free space of the
 // disk is unknown, and causes no refusal or deletion.
-func (g *diskGuard) noteFree(free int64, err error) {
-	g.fresh = g.fresh[:0]
+func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 	if err != nil && !g.warnedUnknown {
 		g.cfg.Logger.Warn("store: the free disk space is unknown; appends are accepted until a write fails", "dir", g.cfg.Dir, "err", err)
 	}
-	if g.warnedUnknown = err != nil; err != nil || g.cfg.MinFreeBytes <= 0 {
+	g.warnedUnknown = err != nil
+	state := &spaceState{usable: math.MaxInt64}
+	if err != nil || g.cfg.MinFreeBytes <= 0 {
 		g.diskFree.Store(0)
 	} else {
+		free = min(free, math.MaxInt64/4) // so that sums cannot overflow
 		g.diskFree.Store(max(free, 1))
-		g.fresh = append(g.fresh, space{free: free, min: g.cfg.MinFreeBytes, wanted: g.cfg.trimBelow})
+		g.noteCapacity(free + probe.written)
+		state.limits = append(state.limits, g.cfg.diskLimit(free))
+		state.usable = g.usableBytes(free)
 	}
-	ceiling := g.written.Load() // read first and stored last, so that a write or its pledge counts twice rather than never
 	if g.cfg.MaxBytes > 0 {
-		dir := g.measureDir()
-		g.fresh, ceiling = append(g.fresh, dir), ceiling+dir.free
+		state.used = g.dirBytes() + g.reserve.Lent()
+		state.limits = append(state.limits, g.cfg.dirLimit(state.used))
 	}
-	g.notePledge()
-	g.ceiling.Store(ceiling)
-	var full *DiskFullError
-	if len(g.fresh) == 0 {
-		g.free.Store(0)
-	} else {
-		g.tight = slices.MinFunc(g.fresh, compareTightness)
-		g.free.Store(max(g.tight.free, 1))
-		g.notePledgeUse()
-		if g.min.Store(g.tight.min); g.tight.free < g.tight.needed() {
-			full = &DiskFullError{Dir: g.cfg.Dir, Free: g.tight.free, Min: g.tight.needed()}
-		} else {
-			g.carriesUntil.Store(0)
-		}
-		if full != nil && g.tight.ofDir {
-			full.Max, full.Used = g.cfg.MaxBytes, g.dirBytes()
-		}
-	}
-	if before := g.health.full.Swap(full); (before == nil) == (full == nil) {
-		return
-	}
-	g.health.refusalChanged()
-	if full != nil {
-		g.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed", "dir", g.cfg.Dir, "free", full.Free, "min", full.Min)
-	} else {
-		g.cfg.Logger.Info("store: enough disk space is free; appends resume", "dir", g.cfg.Dir, "free", g.free.Load())
-	}
-	if g.cfg.Full != nil && (full != nil || g.health.err() == nil) {
-		g.cfg.Full(full)
+	g.apply(state, probe.seen)
+	if probe.awaited != nil {
+		g.measuring = append(g.measuring, *probe.awaited)
 	}
 }
 
-// notePledge adds the pledged bytes to the fresh limits. A MinFreeBytes that was configured stays as it is.
-func (g *diskGuard) notePledge() {
-	var pledged int64
-	for i := range g.fresh {
-		if s := &g.fresh[i]; g.pledge != nil && (s.ofDir || g.cfg.scalesToDisk) {
-			if pledged == 0 {
-				spare := s.free - s.wanted
-				if s.ofDir { // admitLocked adds to the result
-					spare = 0
-				}
-				pledged = g.pledge(spare)
-			}
-			s.pledged = pledged
-		}
+// Measure makes admission count what Config.Rules and Config.Pins keep now. Call it once they are
+// complete after Open, and before the first append. It returns at once unless a limit is near, and
+// otherwise waits for at most Config.FlushTimeout. Errors: [ErrClosed] and that of ctx.
+func (s *Store) Measure(ctx context.Context) error {
+	g := &s.guard
+	if !g.near.Load() || s.health.readOnly != nil {
+		return nil
 	}
-	g.pledged.Store(pledged)
+	return g.awaitMeasurement(ctx, s.cfg.FlushTimeout)
 }
 
-// excessForSpace returns how many of the deletable bytes to delete for the last measurement.
-func (g *diskGuard) excessForSpace(deletable int64) (bytes int64) {
-	for _, s := range g.fresh {
-		excess, short := s.excess(deletable)
-		if bytes = max(bytes, excess); s.ofDir {
-			continue
+// awaitMeasurement waits for one that begins after the call. A timeout is no error.
+func (g *diskGuard) awaitMeasurement(ctx context.Context, patience time.Duration) error {
+	done := new(make(chan struct{}))
+	for !g.awaited.CompareAndSwap(nil, done) {
+		if shared := g.awaited.Load(); shared != nil {
+			done = shared
+			break
 		}
-		if short && !g.warnedShort {
-			g.cfg.Logger.Warn("store: disk space is low, and deleting all old commit-log files would not free enough", "dir", g.cfg.Dir,
-				"free", s.free, "wanted", s.wanted, "log", g.log.Size())
-		}
-		g.warnedShort = short
 	}
-	g.fresh = g.fresh[:0]
-	return bytes
+	g.signals.wakeJanitor()
+	timer := time.NewTimer(patience)
+	defer timer.Stop()
+	select {
+	case <-*done:
+	case <-timer.C:
+	case <-g.signals.janitorStop:
+		return ErrClosed
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return nil
+}
+
+// minRemeasureMillis is the time after a measurement in which the owner's refused records request no other.
+const minRemeasureMillis = 200
+
+// noteRefusal requests a measurement, because space may be free again. The janitor causes some of
+// the owner's records, so their refusal must not wake it at once.
+func (g *diskGuard) noteRefusal(p Purpose) {
+	if p == ForMessage || nowMillis()-g.measuredAt.Load() >= minRemeasureMillis {
+		g.signals.wakeJanitor()
+	}
 }
 
 // noteUse requests a measurement when a part of the allowed space may have been used. Only the leader calls it.

@@ -66,11 +66,3 @@ func (g *diskGuard) keepReserve(measure bool) {
 	}
 	g.reserve.Resize(size)
 }
-
-// usableBytes returns the last measured free space plus the lent reserve, or 0 if it is unknown.
-func (g *diskGuard) usableBytes() int64 {
-	if free := g.free.Load(); free > 0 {
-		return free + g.reserve.Lent()
-	}
-	return 0
-}

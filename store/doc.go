@@ -72,6 +72,7 @@
 //	dispatcher        dispatch*.go    adds records to the queues and the key index
 //	reader            read*.go        reads by offset, position, time and key
 //	checkpointer      checkpoint*.go  the checkpoint and commitlog/synced
+//	surveyor, ledger  space_*.go      the live records; the admission of appends
 //	diskGuard         disk_*.go       free space and the reserve
 //	flusher           flush*.go       the goroutine that syncs; backpressure
 //	appender          append*.go      assigns positions and offsets; group commit
@@ -101,8 +102,8 @@
 // Start at recovery.run.
 //
 // Lock order: dispatcher.mu; appender.mu or retention.mu; Table.mu; Queue.Mu; Extents.Mu. The lock of
-// vfs.Handles follows these and File.indexMu. That of vfs.Reserve may follow appender.mu or
-// retention.mu, and that of vfs.Tracker is always last, also after Log.prepare. flusher.mu,
+// vfs.Handles follows these and File.indexMu. That of vfs.Reserve may follow appender.mu,
+// ledger.mu or retention.mu. ledger.mu follows appender.mu, and that of vfs.Tracker is always last, also after Log.prepare. flusher.mu,
 // backpressure.mu, damages.mu, Cache.mu and the key index's lock are taken with none of the others,
 // except dispatcher.mu. No code waits for a channel or a timer under a lock. Callbacks of Config run
 // under dispatcher.mu only.

@@ -19,8 +19,9 @@ const (
 	stateFormat     = 2 // from its first state record on
 	carryFormat     = 3 // from its first record of Store.Carry on
 	recordFormat    = 4 // from its first pause on
-	statelessFormat = 5 // of one with it, or by Store.RequireFormat; it has identity.Stateless
-	currentFormat   = statelessFormat
+	statelessFormat = 5 // by Store.RequireFormat; from here on it has identity.Stateless
+	movedFormat     = 6 // of a new directory with Config.StateChanged, or by Store.RequireFormat
+	currentFormat   = movedFormat
 )
 
 // Names inside the data directory.
@@ -185,7 +186,7 @@ func checkSubdirs(dir string) error {
 func (c Config) identify(sync vfs.FS) error {
 	mine := c.identity(baseFormat)
 	if c.StateChanged != nil { // its owner would raise the format next, which costs two syncs
-		mine.Format, mine.Stateless = statelessFormat, true
+		mine.Format, mine.Stateless = movedFormat, true
 	}
 	theirs, err := readIdentity(c.Dir)
 	if err != nil {

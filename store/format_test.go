@@ -44,10 +44,10 @@ func TestDirectoryOfAnotherBrokerIsRefused(t *testing.T) {
 
 func TestNewerFormatIsRefused(t *testing.T) {
 	cfg := testConfig(t)
-	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, formatName), []byte(`{"format":6,"cluster":"c","broker":"broker-a","id":0}`), 0o640))
+	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, formatName), []byte(`{"format":7,"cluster":"c","broker":"broker-a","id":0}`), 0o640))
 	_, err := Open(cfg)
 	require.ErrorIs(t, err, ErrNewerFormat)
-	assert.Contains(t, err.Error(), "directory "+cfg.Dir+" has format 6, this build reads 5; upgrade pocketmq")
+	assert.Contains(t, err.Error(), "directory "+cfg.Dir+" has format 7, this build reads 6; upgrade pocketmq")
 }
 
 func TestDirectoryThatIsNotAStoreIsRefusedUnchanged(t *testing.T) {

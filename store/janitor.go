@@ -84,12 +84,14 @@ func (j *janitor) runJobs(ticked, checkpointDue bool) {
 	j.dispatcher.writeIndex()
 	j.checkpointer.dropStale()
 	j.guard.measure()
+	first := j.log.First()
 	j.retention.run(j.signals.rulesDue.Swap(false) || ticked)
+	j.guard.conclude(j.log.First() > first)
 	if ticked {
 		j.pauses.save()
 		j.flusher.repairIfTransient()
 	}
-	if checkpointDue || j.guard.isTight() && j.extents.HasRetired() { // a checkpoint removes them
+	if checkpointDue || j.guard.tight.Load() && j.extents.HasRetired() { // a checkpoint removes them
 		j.checkpointer.writeDue()
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 	"sort"
 
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
@@ -112,6 +113,41 @@ func (rd *reader) denseUnits(q *consumequeue.Queue, offset int64, limit int) ([]
 		units[i] = Unit{Offset: offset + int64(i), Position: u.Position, Size: int(u.Size), TagsCode: u.Tags}
 	}
 	return units, nil
+}
+
+// eachUnitIn calls f for the original records in a range of offsets, except lost and deleted ones.
+func (rd *reader) eachUnitIn(q *consumequeue.Queue, first, end int64, f func(Unit)) error {
+	for at := first; at < end; {
+		units, err := rd.denseUnits(q, at, int(min(end-at, consumequeue.BlockUnits)))
+		if len(units) == 0 {
+			return err
+		}
+		for _, u := range units {
+			if u.Size > 0 {
+				f(u)
+			}
+		}
+		at += int64(len(units))
+	}
+	return nil
+}
+
+// eachUnitAt is eachUnitIn for a sorted list of offsets.
+func (rd *reader) eachUnitAt(q *consumequeue.Queue, offsets []int64, f func(Unit)) error {
+	for len(offsets) > 0 {
+		n, _ := slices.BinarySearch(offsets, offsets[0]+consumequeue.BlockUnits)
+		near := offsets[:n]
+		err := rd.eachUnitIn(q, near[0], near[n-1]+1, func(u Unit) {
+			if _, listed := slices.BinarySearch(near, u.Offset); listed {
+				f(u)
+			}
+		})
+		if err != nil {
+			return err
+		}
+		offsets = offsets[n:]
+	}
+	return nil
 }
 
 // OffsetAt returns the offset of a queue's first record at or after a position, or the queue's

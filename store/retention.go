@@ -41,13 +41,14 @@ type retention struct {
 	base
 	dispatcher *dispatcher
 	reader     *reader
+	surveyor   *surveyor
 	guard      *diskGuard
 	flusher    *flusher
 	appender   *appender
 	pauses     *pauses
 
 	override atomic.Int64             // see Store.SetRetention
-	blocked  atomic.Pointer[Deletion] // what Config.Rules last kept from being deleted; Carry takes it
+	blocked  atomic.Pointer[Deletion] // the last deletion that live records have blocked; Carry takes it
 
 	// mu guards the pins of readers. The janitor holds it while it moves the start of the log.
 	mu struct {
@@ -146,7 +147,7 @@ func (rt *retention) run(ticked bool) {
 	if rt.cfg.CarryDue != nil && (rt.blocked.Load() != nil || (ticked || r.n > 0) && (len(r.rules) > 0 || rt.dispatcher.carried.Load())) {
 		rt.cfg.CarryDue()
 	}
-	if idle {
+	if idle || rt.guard.ledger.state().plan.rolls {
 		_ = rt.guard.withReserve(func() error {
 			rt.flusher.repairInReserve(rt.signals.janitorStop)
 			rt.appender.rollIdle()
@@ -246,7 +247,7 @@ func (rt *retention) trim(file *commitlog.File, why DeletionReason) error {
 	rt.lastError = ""
 	d := Deletion{Reason: why, Files: len(gone), First: gone[0].Base, Last: file.Base - 1}
 	logAt := rt.cfg.Logger.Info
-	if expected := rt.guard.tight.ofDir || rt.cfg.ReplicateInReserve && rt.cfg.scalesToDisk; why == DeletedForSpace && !expected {
+	if expected := rt.guard.tightest.ofDir || rt.cfg.keeps() && rt.cfg.scalesToDisk; why == DeletedForSpace && !expected {
 		logAt = rt.cfg.Logger.Warn
 	}
 	text := "store: deleted old commit-log files and their messages"
@@ -260,10 +261,10 @@ func (rt *retention) trim(file *commitlog.File, why DeletionReason) error {
 	for _, f := range gone {
 		rt.leftovers = append(rt.leftovers, leftover{f.Dir, f.Path, f.Bytes()})
 	}
-	// Appends resume after the next measurement. A disk may show the freed space late, so an early
-	// one would delete more. That does no harm if Rules hold what is needed.
-	if rt.removeLeftovers(); rt.guard.isTight() && (rt.guard.tight.ofDir || rt.cfg.ReplicateInReserve) {
-		rt.signals.wakeJanitor()
+	rt.removeLeftovers()
+	rt.guard.noteDeleted(file.Header.Bytes - gone[0].Header.Bytes)
+	if why == DeletedForSpace || rt.guard.tight.Load() {
+		rt.signals.wakeJanitor() // appends resume after the next measurement
 	}
 	if err := rt.extents.Retire(rt.queues.LowestBlock(rt.extents.NextBlock()) / consumequeue.ExtentBlocks); err != nil {
 		return err

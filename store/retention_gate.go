@@ -16,8 +16,9 @@ type removal struct {
 	why   DeletionReason
 	rules map[QueueID]Rule
 
-	files []*commitlog.File // the log
-	n     int               // how many of its first files to delete
+	files  []*commitlog.File // the log
+	n      int               // how many of its first files to delete
+	wanted Deletion          // before admit has reduced n
 
 	below map[*consumequeue.Queue]int64 // by queue, the offset below which a sweep removes records
 }
@@ -28,6 +29,9 @@ type removal struct {
 //
 // A queue that causes an error loses nothing. Only the janitor requests the removal of files.
 func (rt *retention) admit(r *removal) (errs error) {
+	if r.n > 0 {
+		r.wanted = r.deletion()
+	}
 	for _, limit := range []func(*removal) (int64, error){
 		rt.limitByRules, rt.limitByOwner, rt.limitByCurrentRules, rt.limitByCompacted, rt.limitByReaders,
 	} {
@@ -88,11 +92,15 @@ func (rt *retention) limitByRules(r *removal) (int64, error) {
 	for _, e := range needs {
 		first = min(first, e.pin)
 	}
-	if first < r.end() {
-		wanted := r.deletion()
-		rt.blocked.Store(&wanted)
-	}
+	rt.noteBlocked(r, first)
 	return first, nil
+}
+
+// noteBlocked requests Store.Carry if live records from a position on block a deletion.
+func (rt *retention) noteBlocked(r *removal, first int64) {
+	if first < r.end() && r.why != DeletedForCompaction {
+		rt.blocked.Store(new(r.wanted))
+	}
 }
 
 func (rt *retention) hasRules(r *removal) bool {
@@ -126,7 +134,11 @@ func (rt *retention) limitByOwner(r *removal) (int64, error) {
 	if rt.cfg.KeepFrom == nil {
 		return r.end(), nil
 	}
-	return rt.cfg.KeepFrom(r.deletion()), nil
+	first := rt.cfg.KeepFrom(r.deletion())
+	if rt.cfg.MovePins != nil {
+		rt.noteBlocked(r, first)
+	}
+	return first, nil
 }
 
 // limitByCompacted requests a compaction if compacted queues need one of the files.
@@ -147,6 +159,9 @@ func (rt *retention) limitByCompacted(r *removal) (int64, error) {
 	}
 	if rt.cfg.CompactionDue != nil {
 		rt.cfg.CompactionDue(r.deletion())
+	}
+	if r.why == DeletedForSpace {
+		rt.noteBlocked(r, pin)
 	}
 	return pin, nil
 }

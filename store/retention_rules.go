@@ -72,15 +72,15 @@ func (e need) includes(offset int64) bool {
 	return found || offset >= e.sparseTo
 }
 
-// count returns how many offsets of a range are included.
-func (e need) count(first, end int64) int64 {
+// listed returns the offsets of a range that are needed singly.
+func (e need) listed(first, end int64) []int64 {
 	low, _ := slices.BinarySearch(e.needed, first)
 	high, _ := slices.BinarySearch(e.needed, min(end, e.sparseTo))
-	return int64(max(high-low, 0)) + max(end-max(first, e.sparseTo), 0)
+	return e.needed[low:max(low, high)]
 }
 
 // ruledQueues returns the queues to which a Rule applies. The owner of the store keeps the
-// delayed records itself, through Config.KeepFrom.
+// delayed records itself, through Config.KeepFrom and Config.Pins.
 func (rt *retention) ruledQueues() []*consumequeue.Queue {
 	return slices.DeleteFunc(slices.Clone(rt.queues.All()), func(q *consumequeue.Queue) bool {
 		return q.IsVacant() || q.Key.Topic == message.ScheduleTopic || q.IsCompacted()
@@ -108,4 +108,17 @@ func (rt *retention) needs(queues []*consumequeue.Queue, rules map[QueueID]Rule,
 		}
 	}
 	return list, nil
+}
+
+// surveyForSpace counts what a deletion for space must keep.
+func (rt *retention) surveyForSpace() (*survey, error) {
+	var needs []need
+	rules := rt.rules()
+	if len(rules) > 0 {
+		var err error
+		if needs, err = rt.needs(rt.ruledQueues(), rules, DeletedForSpace); err != nil {
+			return nil, err
+		}
+	}
+	return rt.surveyor.count(needs, rt.cfg.pins(), rules, DeletedForSpace)
 }

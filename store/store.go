@@ -33,6 +33,7 @@ type Store struct {
 	dispatcher   dispatcher
 	reader       reader
 	checkpointer checkpointer
+	surveyor     surveyor
 	guard        diskGuard
 	flusher      flusher
 	appender     appender
@@ -74,7 +75,8 @@ func newStore(cfg Config, disk vfs.FS) *Store {
 	s.dispatcher = dispatcher{base: b}
 	s.reader = reader{base: b, dispatcher: &s.dispatcher}
 	s.checkpointer = checkpointer{base: b, dispatcher: &s.dispatcher}
-	s.guard = diskGuard{base: b}
+	s.surveyor = surveyor{base: b, dispatcher: &s.dispatcher, reader: &s.reader, checkpointer: &s.checkpointer}
+	s.guard = diskGuard{base: b, ledger: ledger{base: b}, dispatched: s.dispatcher.dispatched.Load}
 	s.flusher = flusher{
 		base: b, dispatcher: &s.dispatcher, checkpointer: &s.checkpointer, guard: &s.guard,
 		stop: make(chan struct{}), done: make(chan struct{}),
@@ -83,7 +85,7 @@ func newStore(cfg Config, disk vfs.FS) *Store {
 	s.pauses = pauses{base: b, format: &s.format, turn: make(chan struct{}, 1)}
 	s.retention = retention{
 		base: b, dispatcher: &s.dispatcher, reader: &s.reader, guard: &s.guard, flusher: &s.flusher, appender: &s.appender,
-		pauses: &s.pauses, releases: make(map[DeletionReason]release),
+		surveyor: &s.surveyor, pauses: &s.pauses, releases: make(map[DeletionReason]release),
 	}
 	s.compactor = compactor{
 		base: b, dispatcher: &s.dispatcher, reader: &s.reader, guard: &s.guard, flusher: &s.flusher, appender: &s.appender,
@@ -99,6 +101,7 @@ func newStore(cfg Config, disk vfs.FS) *Store {
 	s.health.refusalChanged = s.appender.updateRefusal
 	s.dispatcher.checkpointWanted = s.checkpointer.wanted
 	s.dispatcher.dropWritten, s.dispatcher.queueBeforeDrop = s.appender.dropWritten, s.appender.queueBeforeDrop
+	s.guard.nextPosition = s.appender.nextPosition
 	s.flusher.repair = s.appender.repair
 	return s
 }
@@ -141,6 +144,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 		reserve = ""
 	}
 	s.lock, s.guard.reserve = lock, vfs.NewReserve(reserve, reserveWork+2*reserveSlack, s.log.Faults)
+	s.guard.ledger.reserve = s.guard.reserve
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.log.CloseFiles(s.log.Closer()), s.extents.Close(), s.index.Close(), vfs.Unlock(lock))
@@ -176,7 +180,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.signals.start()
 	s.guard.keepReserve(true)
 	s.guard.measureFirst()
-	s.guard.pledge = s.retention.pledgedBytes
+	s.guard.count = s.retention.surveyForSpace
 	go s.flusher.run()
 	go s.janitor.run()
 	return s, nil

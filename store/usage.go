@@ -41,7 +41,7 @@ func (s *Store) Usage() Usage {
 	if free := s.guard.diskFree.Load(); free > 0 {
 		u.FreeBytes = free
 	}
-	u.DirBytes, u.RoomBytes = s.guard.dirBytes(), s.guard.roomBytes()
+	u.DirBytes, u.RoomBytes = s.guard.dirBytes(), s.guard.ledger.room()
 	return u
 }
 

@@ -87,7 +87,7 @@ func TestABackupWithoutItsTimeCountsAsTakenAtItsLastRecord(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRestoreRig(t, func(*pocketmq.ClusterConfig) {})
 		r.restoreAfterAWeek(func(dir string) { require.NoError(t, os.RemoveAll(filepath.Join(dir, "pauses"))) }) // as earlier releases wrote it
-		assert.Equal(t, 5, storageFormat(t, r.c.Master("broker-a")), "an earlier release would delete the messages")
+		assert.Equal(t, 6, storageFormat(t, r.c.Master("broker-a")), "an earlier release would delete the messages")
 		r.expectAfter(5*time.Minute, 10, 10)
 		crashAndRestart(t, r.c)
 		r.expectAfter(4*time.Minute, 10, 10)

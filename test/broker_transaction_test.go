@@ -142,33 +142,26 @@ func TestUnresolvedTransactionIsDiscardedAndCanBeResumed(t *testing.T) {
 	})
 }
 
-func TestTransactionOfAnAbsentGroupIsDiscardedForAgeOrSpace(t *testing.T) {
-	t.Parallel()
-	for reason, tc := range map[string]struct {
-		free  int64
-		down  time.Duration
-		scans time.Duration
-	}{"age": {1 << 30, 72 * time.Hour, 16 * time.Minute}, "space": {4<<20 - 100, 0, time.Minute}} {
-		t.Run(reason, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var events eventLog
-				cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1}, OnEvent: events.add, Groups: pair(0, pocketmq.BrokerConfig{
-					CommitLogFileSize: 4 << 10, MinFreeBytes: 1 << 20, FreeBytes: func(string) (int64, error) { return tc.free, nil },
-				})}
-				c := run(t, cfg)
-				prepareRaw(t, c, "T", "x")
-				fillLog(t, c)
-				stop(t, c)
-				time.Sleep(tc.down)
-				c = run(t, cfg)
-				time.Sleep(tc.scans + time.Second)
-				discarded := eventsOf[pocketmq.TransactionDiscarded](&events)
-				require.Len(t, discarded, 1)
-				assert.Equal(t, reason, discarded[0].Reason)
-				assert.Equal(t, []string{"x"}, bodiesOf(queueContent(t, c, queue(message.DiscardedTransactionTopic, "broker-a", 0))))
-			})
-		})
-	}
+func TestTransactionOfAnAbsentGroupIsDiscardedForAgeButNotForSpace(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var events eventLog
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1}, OnEvent: events.add, Groups: pair(0, pocketmq.BrokerConfig{
+			CommitLogFileSize: 4 << 10, MinFreeBytes: 1 << 20, FreeBytes: func(string) (int64, error) { return 4<<20 - 100, nil },
+		})}
+		c := run(t, cfg)
+		prepareRaw(t, c, "T", "x")
+		fillLog(t, c)
+		time.Sleep(20 * time.Minute)
+		require.Empty(t, eventsOf[pocketmq.TransactionDiscarded](&events))
+		stop(t, c)
+		time.Sleep(72 * time.Hour)
+		c = run(t, cfg)
+		time.Sleep(16*time.Minute + time.Second)
+		discarded := eventsOf[pocketmq.TransactionDiscarded](&events)
+		require.Len(t, discarded, 1)
+		assert.Equal(t, "age", discarded[0].Reason)
+		assert.Equal(t, []string{"x"}, bodiesOf(queueContent(t, c, queue(message.DiscardedTransactionTopic, "broker-a", 0))))
+	})
 }
 
 func TestAMessageMayShortenItsImmunity(t *testing.T) {

@@ -247,6 +247,32 @@ func verifyOutage(t *testing.T, dir string, group pocketmq.BrokerGroup) {
 	inspectFixture(t, dir, group)
 	f := newFixture(t, mqtest.Run(t, outageConfig(t, dir, group)))
 	assert.EqualValues(t, outage.Sent, f.lagOf("workers"))
+
+	var mu sync.Mutex // guards handled
+	handled := map[string]bool{}
+	co := f.popJobs(func(m *pocketmq.MessageExt) error {
+		mu.Lock()
+		defer mu.Unlock()
+		handled[string(m.Body)] = true
+		return nil
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+	require.NoError(t, f.WaitConsumed(ctx, "workers"), "the consumer finishes every message")
+	require.NoError(t, co.Close())
+	missing := 0
+	for i := range outage.Sent {
+		if !handled[string(outageJob(i).Body)] {
+			missing++
+		}
+	}
+	assert.Zero(t, missing)
+
+	time.Sleep(time.Minute) // retention frees the finished messages
+	for i := range outage.Sent / 2 {
+		_, err := f.producer.Send(t.Context(), outageJob(i))
+		require.NoError(t, err, "send %d after the recovery", i)
+	}
 }
 
 func (f fixture) lagOf(group string) (sum int64) {

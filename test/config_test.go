@@ -227,7 +227,7 @@ func directoryErrors(t *testing.T, e *errorTexts) {
 	e.add("directory: of another broker", open("DefaultCluster", "broker-c", "b"))
 	e.add("directory: of another cluster", open("other", "broker-b", "b"))
 	format := filepath.Join(root, "b", "FORMAT")
-	require.NoError(t, os.WriteFile(format, []byte(`{"format":6,"cluster":"DefaultCluster","broker":"broker-b","id":0}`), 0o600))
+	require.NoError(t, os.WriteFile(format, []byte(`{"format":7,"cluster":"DefaultCluster","broker":"broker-b","id":0}`), 0o600))
 	e.add("directory: of a newer format", open("DefaultCluster", "broker-b", "b"))
 	require.NoError(t, os.WriteFile(format, []byte("what?"), 0o600))
 	e.add("directory: with a strange FORMAT", open("DefaultCluster", "broker-b", "b"))

@@ -48,7 +48,7 @@ func TestADirectoryGetsTheCurrentFormatAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
 		for b := range r.c.Brokers() {
-			assert.Equal(t, 5, storageFormat(t, b))
+			assert.Equal(t, 6, storageFormat(t, b))
 		}
 		if *formatOpeners != "" {
 			openWithReleases(t, r, 5)

@@ -157,7 +157,7 @@ func TestACarriedMessageKeepsItsIdentity(t *testing.T) {
 		}
 		format, err := os.ReadFile(filepath.Join(r.c.Master("broker-a").Dir(), "FORMAT"))
 		require.NoError(t, err)
-		assert.Contains(t, string(format), `"format":5`, "earlier releases must refuse the directory")
+		assert.Contains(t, string(format), `"format":6`, "earlier releases must refuse the directory")
 		for _, restart := range []string{"none", "close", "rebuild"} {
 			if b := r.c.Master("broker-a"); restart != "none" {
 				require.NoError(t, b.Close())

@@ -247,8 +247,8 @@ func TestShortRunsDrainABrokerThatRetriesHaveFilled(t *testing.T) {
 			Handler: func(context.Context, []*pocketmq.MessageExt) error {
 				return pocketmq.RetryIn(errTrial, time.Millisecond)
 			}})
-		for failed := int64(-1); failed != co.Status().Failed; time.Sleep(5 * time.Second) { // until carrying makes it pause
-			failed = co.Status().Failed
+		for co.Status().Failed < 3000 { // their records take more than the broker has left
+			time.Sleep(10 * time.Millisecond)
 		}
 		require.NoError(t, co.Shutdown(t.Context()))
 		for runs := 0; agreedLag(t, r.c, "G") > 0; runs++ {
@@ -318,7 +318,7 @@ func TestMaxBytesAloneDeletesTheOldestMessages(t *testing.T) {
 func TestMaxBytesHoldsForConcurrentLargeSends(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{})})
-		body := make([]byte, 900<<10)
+		body := make([]byte, 600<<10)
 		_, _ = rand.Read(body)
 		var stored atomic.Int64
 		concurrently(func(int) {
@@ -328,7 +328,7 @@ func TestMaxBytesHoldsForConcurrentLargeSends(t *testing.T) {
 				assert.ErrorIs(t, err, pocketmq.ErrDiskFull)
 			}
 		})
-		assert.EqualValues(t, 3, stored.Load())
+		assert.EqualValues(t, 2, stored.Load(), "three more copies must fit, to move, deliver and retry one")
 		assert.ErrorContains(t, r.fill(1000), "topic T, which has no subscription")
 	})
 }

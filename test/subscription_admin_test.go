@@ -51,7 +51,7 @@ func TestAConfigDeclaresSubscriptions(t *testing.T) {
 		require.NoError(t, r.c.Elect(t.Context(), "broker-a", 1))
 		assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T", Backlog: 5, Declared: true}, {Group: "g", Topic: "late", Declared: true}}, subscriptionsOf(t, r.c.Admin(), "g"))
 		for b := range r.c.Brokers() {
-			assert.Equal(t, 5, storageFormat(t, b))
+			assert.Equal(t, 6, storageFormat(t, b))
 		}
 		r.outlastRetention()
 		assert.Equal(t, map[string]int64{"g T age": 5}, r.lost(), "without KeepUnconsumed it gets a report")

@@ -44,7 +44,8 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 	}
 	letters = slices.DeleteFunc(letters, func(m *message.Ext) bool { return ids != nil && !wanted[m.MsgID] && !wanted[m.OffsetMsgID] })
 	done := make(map[[3]string]bool) // a message that failed again is stored twice. An import can give its ID to another
-	for _, batch := range queueRuns(letters) {
+	for runs := queueRuns(letters); len(runs) > 0; {
+		batch, rest := runs[0], []*message.Ext(nil)
 		if how.Resend && how.Delete { // a broker that cannot delete must not get the resends
 			if err := a.deleteDeadLetters(ctx, group, batch[0].Queue, nil); err != nil {
 				return resolved, err
@@ -59,7 +60,7 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 			}
 			if how.Resend {
 				if err = a.ResendDeadLetter(ctx, group, m); err != nil {
-					batch = batch[:i]
+					batch, rest = batch[:i], batch[i:]
 					break
 				}
 			}
@@ -70,10 +71,15 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 				if err = errors.Join(err, failure); !how.Resend {
 					names = nil
 				}
+			} else if errors.Is(err, protocol.ErrDiskFull) { // the deletion makes room for the next resend
+				err = nil
 			}
 		}
 		if resolved = append(resolved, names...); err != nil {
 			return resolved, err
+		}
+		if runs[0] = rest; len(rest) == 0 {
+			runs = runs[1:]
 		}
 	}
 	return resolved, readErr

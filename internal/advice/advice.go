@@ -18,6 +18,8 @@ func WithoutGo(text string) string {
 		{"Admin.AddWritePerm", "pocketmq broker enable-writes"},
 		{"Admin.DeleteTopic", "pocketmq topic delete"},
 		{"Admin.DeleteGroup", "pocketmq group delete"},
+		{"Admin.ResendAndDeleteDeadLetters", "pocketmq group resend --delete"},
+		{"delete keys (Table.Delete)", "send tombstones for some keys"},
 		{"Admin.DeleteDeadLetters", "pocketmq group delete-dead-letters"},
 		{"Admin.SkipBacklog", "pocketmq group reset --to last"},
 		{"Admin.OpenTransactions", "pocketmq query transactions"},

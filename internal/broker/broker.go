@@ -158,6 +158,9 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	if b.runner.Load(ctx, b.storage.Store()); ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+	if err := b.storage.Store().Measure(ctx); err != nil {
+		return nil, err
+	}
 	if err := b.meta.RequireFormat(); err != nil { // on a full disk, consumers must still drain it
 		env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/fastforward"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -81,6 +82,7 @@ type delayLog struct {
 	*logstate.Log
 	configured int // levels
 	shifts     *fastforward.State
+	timers     *timer.State
 }
 
 func (l delayLog) Levels() int {
@@ -100,6 +102,19 @@ func (l delayLog) Position(level int, offset int64) (int64, error) {
 	}
 	return units[0].Position, nil
 }
+
+func (l delayLog) Positions(level int, offset int64, limit int) ([]int64, error) {
+	units, err := l.Storage.Store().Units(message.ScheduleTopic, level, offset, limit)
+	positions := make([]int64, len(units))
+	for i, u := range units {
+		positions[i] = u.Position
+	}
+	return positions, err
+}
+
+func (delayLog) AsTimer(r *message.Record, position, due int64) { timer.Reopen(r, position, due) }
+
+func (l delayLog) MayFollowTimer(due int64) bool { return l.timers.MayPrecede(due) }
 
 func (l delayLog) Bounds(level int) (first, end int64) {
 	st := l.Storage.Store()

@@ -1,24 +1,22 @@
 package broker
 
 import (
-	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/message"
 )
 
 // Limits of the sample of the timers, of the open transactions, and of each delay level.
 const (
-	pendingCandidates = 1 << 16 // the oldest entries, from which the sample is taken
-	pendingSamples    = 16
-	pendingBytes      = 1 << 20
+	pendingSamples = 16
+	pendingBytes   = 1 << 20
 )
 
 // pendingSizes estimates the size of the scheduled messages and open transactions. It waits for no
 // service, because their own refused appends call it.
 func (b *Broker) pendingSizes() []retain.Pending {
 	st := b.storage.Store()
-	list := b.tableSizes(&b.timerState.Guarded, retain.Pending{})
-	list = append(list, b.tableSizes(&b.transactions.State.Guarded, retain.Pending{Transactions: true})...)
+	list := b.tableSizes(b.timerState.Positions(), retain.Pending{})
+	list = append(list, b.tableSizes(b.transactions.State.Positions(), retain.Pending{Transactions: true})...)
 	for level := range b.delays.log.Levels() {
 		var positions []int64
 		next, end := b.delays.state.Pending(level)
@@ -32,13 +30,12 @@ func (b *Broker) pendingSizes() []retain.Pending {
 	return list
 }
 
-func (b *Broker) tableSizes(table *logstate.Guarded, kind retain.Pending) []retain.Pending {
+func (b *Broker) tableSizes(all []int64, kind retain.Pending) []retain.Pending {
 	var positions []int64
-	entries := table.After(0, pendingCandidates)
-	for i := 0; i < len(entries); i += len(entries)/pendingSamples + 1 {
-		positions = append(positions, entries[i].Position)
+	for i := 0; i < len(all); i += len(all)/pendingSamples + 1 {
+		positions = append(positions, all[i])
 	}
-	return b.extrapolate(kind, positions, int64(table.Len()))
+	return b.extrapolate(kind, positions, int64(len(all)))
 }
 
 // extrapolate lets the records at some positions stand for a total number. It skips unreadable ones.

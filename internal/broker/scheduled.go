@@ -78,7 +78,8 @@ const (
 )
 
 // A cursor has the delay level, counted from 1, above cursorBits, and the level's next offset
-// below. Level 0 stands for the timers, with the position of the last one listed.
+// below. Level 0 stands for the timers, with the position of the last one listed. They come last,
+// because a message may move from its level to them.
 const cursorBits = 48
 
 func (s Scheduled) cursor() int64 {
@@ -117,39 +118,47 @@ func (b *Broker) listScheduled(ctx context.Context, _ *node.Session, q *protocol
 // scheduledAfter returns up to limit pending messages after a cursor.
 func (b *Broker) scheduledAfter(ctx context.Context, cursor int64, limit int) (list []Scheduled, err error) {
 	first, at := int(cursor>>cursorBits)-1, cursor&(1<<cursorBits-1)
+	inTimers := first < 0 && at > 0
 	err = b.whileMaster(ctx, func(ctx context.Context, delays *delay.Service) error {
-		if first < 0 {
-			if err := b.timers.Exclusively(ctx, func() error {
-				for _, e := range b.timerState.After(at, limit) {
-					list = append(list, Scheduled{time.UnixMilli(e.Due), e.Position, -1, 0})
-				}
-				return nil
+		if !inTimers {
+			if err := delays.Exclusively(ctx, func() (err error) {
+				list, err = b.scheduledInLevels(ctx, delays.Offsets(), first, at, limit)
+				return err
 			}); err != nil {
 				return err
 			}
+			at = 0
 		}
-		return delays.Exclusively(ctx, func() error {
-			if err := b.log.CatchUp(ctx); err != nil {
-				return err
-			}
-			st := b.storage.Store()
-			for level, offset := range delays.Offsets() {
-				if level == first {
-					offset = max(offset, at)
-				}
-				for end := st.MaxOffset(message.ScheduleTopic, level); level >= first && offset < end && len(list) < limit; {
-					units, err := st.Units(message.ScheduleTopic, level, offset, min(limit-len(list), 1024))
-					if len(units) == 0 {
-						return cmp.Or(err, store.ErrNoRecord)
-					}
-					for _, u := range units {
-						list = append(list, Scheduled{time.UnixMilli(u.TagsCode - b.shifts.Since(u.Position)), u.Position, level, offset})
-						offset++
-					}
-				}
+		return b.timers.Exclusively(ctx, func() error {
+			for _, e := range b.timerState.After(at, limit-len(list)) {
+				list = append(list, Scheduled{time.UnixMilli(e.Due), e.Position, -1, 0})
 			}
 			return nil
 		})
 	})
 	return list, err
+}
+
+// scheduledInLevels returns up to limit pending messages, from an offset of level first on. pending holds each level's first.
+func (b *Broker) scheduledInLevels(ctx context.Context, pending []int64, first int, at int64, limit int) (list []Scheduled, _ error) {
+	if err := b.log.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	st := b.storage.Store()
+	for level, offset := range pending {
+		if level == first {
+			offset = max(offset, at)
+		}
+		for end := st.MaxOffset(message.ScheduleTopic, level); level >= first && offset < end && len(list) < limit; {
+			units, err := st.Units(message.ScheduleTopic, level, offset, min(limit-len(list), 1024))
+			if len(units) == 0 {
+				return nil, cmp.Or(err, store.ErrNoRecord)
+			}
+			for _, u := range units {
+				list = append(list, Scheduled{time.UnixMilli(u.TagsCode - b.shifts.Since(u.Position)), u.Position, level, offset})
+				offset++
+			}
+		}
+	}
+	return list, nil
 }

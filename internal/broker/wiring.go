@@ -192,6 +192,9 @@ func (b *Broker) wireFeatures() {
 		RetryLevels:    cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
 		IsDeleted: deleted.Has, CheckUnnamed: func(topic string) error { return b.lite.CheckUnnamed(topic) },
+		Replace: func(group string, position int64) (store.Purpose, func()) {
+			return b.retention.Replace(group, position)
+		},
 	})
 	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events, Pending: b.pendingSizes}
 	b.retention.Full = func() { b.lite.Wake() }
@@ -201,7 +204,7 @@ func (b *Broker) wireFeatures() {
 		Lite: subscribers.New(func(k subscribers.Key) { b.pop.WakeLite(k) }),
 	}
 	b.pop = pop.New(b.mux, pop.Config{
-		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold,
+		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, Outcome: b.send.Outcome, AwaitResume: b.gate.Hold,
 		Use: b.progress.Read, StartOffset: b.progress.StartOffset, Chaos: b.chaos, Lite: b.progress.Lite, IsMember: b.members.IsMember,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
@@ -245,7 +248,7 @@ func (b *Broker) wireFeatures() {
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
-		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed,
+		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed, Pins: b.pins, MovePins: b.movePins,
 		WhyFull: func() string { return b.retention.WhyFull() + b.catchUp.WhyHeld() },
 		KeepFrom: func(wanted store.Deletion) int64 {
 			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {
@@ -279,12 +282,12 @@ func (b *Broker) wireLogState() *logstate.Log {
 	cfg := &b.cfg
 	log := &logstate.Log{Env: b.env, Addr: b.addr, Storage: b.storage, Meta: b.meta, Replica: b.replica, Stats: b.stats, Chaos: b.chaos}
 	b.log, b.shifts = log, &fastforward.State{Applied: b.shifted, LogStart: func() int64 { return b.storage.Store().Positions().Min }}
-	levels := delayLog{log, len(cfg.Store.DelayLevels), b.shifts}
+	b.timerState = timer.NewState()
+	levels := delayLog{log, len(cfg.Store.DelayLevels), b.shifts, b.timerState}
 	b.delays = &delayService{
 		env: b.env, levels: cfg.Store.DelayLevels, flushTimeout: cfg.Store.FlushTimeout,
 		log: levels, state: delay.NewState(levels, b.meta.Delays),
 	}
-	b.timerState = timer.NewState()
 	b.timers = timer.New(b.mux, log, b.timerState)
 	b.transactions = txn.New(b.mux, txn.Config{
 		ScanInterval: cfg.TransactionScan, Immunity: settings.NewValue(cfg.TransactionImmunity), MaxChecks: settings.NewValue(cfg.TransactionMaxChecks),

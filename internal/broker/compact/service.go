@@ -19,6 +19,10 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
+// carryRate is the size of a step, in bytes, after which a broker without slaves pauses for a whole
+// second. It limits the writes of a full broker whose consumers keep failing.
+const carryRate = 512 << 10
+
 // Config holds the settings and the broker parts that compaction uses.
 type Config struct {
 	Interval           time.Duration
@@ -203,16 +207,25 @@ func (w *worker) report(ctx context.Context, err error) {
 // carryForward runs a Carry, and returns the pause before the next one. Slaves need it to sync
 // the copies and delete the old files. It grows after failures, which may leave useless copies.
 func (w *worker) carryForward(ctx context.Context) (pause time.Duration) {
-	err := w.Storage.Store().Carry(ctx, func(ctx context.Context, b *store.Batch) error {
+	st := w.Storage.Store()
+	before := st.Positions().Written
+	err := st.Carry(ctx, func(ctx context.Context, b *store.Batch) error { return w.write(ctx, b, store.ForCleaning) })
+	if err == nil && st.Positions().Written > before {
+		err = w.Replica.AwaitDispatched(ctx)
 		pause = time.Second
-		return w.append(ctx, b, replication.Internal)
-	})
+		if w.Replica.Standalone() {
+			pause = min(time.Duration(st.BytesBetween(before, st.Positions().Written))*time.Second/carryRate, time.Second)
+		}
+	}
 	if err == nil {
 		w.backoff = 0
 		return pause
 	}
 	w.report(ctx, err)
 	w.backoff = min(max(2*w.backoff, time.Second), 10*time.Minute)
+	if errors.Is(err, protocol.ErrDiskFull) || store.IsDiskFull(err) { // the next step uses this one's copies
+		w.backoff = min(w.backoff, store.DefaultCleanInterval)
+	}
 	return w.backoff
 }
 
@@ -226,12 +239,15 @@ func (w *worker) periodic(ctx context.Context) error {
 	if bytes, err := st.UncompactedBytes(w.aged, enough); err != nil || bytes < enough {
 		return err
 	}
-	return w.compact(ctx, st.CompactedQueues(), w.aged, replication.NoWait)
+	return w.compact(ctx, st.CompactedQueues(), w.aged, store.ForMessage)
 }
 
 // release moves the surviving records out of the files that retention wants to delete.
 func (w *worker) release(ctx context.Context, wanted store.Deletion) error {
 	st := w.Storage.Store()
+	if wanted.Reason == store.DeletedForCompaction { // a step of Carry, which has weighed it
+		return w.compact(ctx, st.CompactedQueues(), wanted.Last, store.ForCleaning)
+	}
 	pin, err := st.CompactionPin() // files before it may still await their deletion
 	if err != nil {
 		return err
@@ -243,7 +259,7 @@ func (w *worker) release(ctx context.Context, wanted store.Deletion) error {
 	if wanted.Reason != store.DeletedForSpace { // there is room to do the next files as well
 		upTo = max(upTo, w.aged)
 	}
-	return w.compact(ctx, st.CompactedQueues(), upTo, replication.Internal)
+	return w.compact(ctx, st.CompactedQueues(), upTo, store.ForDelivery)
 }
 
 func (w *worker) topic(ctx context.Context, name string) error {
@@ -252,16 +268,16 @@ func (w *worker) topic(ctx context.Context, name string) error {
 	}
 	st := w.Storage.Store()
 	queues := slices.DeleteFunc(st.CompactedQueues(), func(q store.QueueID) bool { return q.Topic != name })
-	return w.compact(ctx, queues, st.Positions().Dispatched, replication.NoWait)
+	return w.compact(ctx, queues, st.Positions().Dispatched, store.ForDelivery)
 }
 
 // compact compacts queues up to a position. A queue that fails does not stop the others.
-func (w *worker) compact(ctx context.Context, queues []store.QueueID, upTo int64, wait replication.Wait) error {
+func (w *worker) compact(ctx context.Context, queues []store.QueueID, upTo int64, purpose store.Purpose) error {
 	var errs []error
 	for _, q := range queues {
 		c := store.Compaction{
 			Queue: q, UpTo: upTo, TombstoneRetention: w.TombstoneRetention,
-			Append: func(ctx context.Context, b *store.Batch) error { return w.append(ctx, b, wait) },
+			Append: func(ctx context.Context, b *store.Batch) error { return w.append(ctx, b, purpose) },
 		}
 		err := w.Storage.Store().Compact(ctx, c)
 		if errors.Is(err, store.ErrDamaged) && w.repair(ctx, q) {
@@ -288,13 +304,22 @@ func (w *worker) repair(ctx context.Context, q store.QueueID) bool {
 
 // append returns when the batch is dispatched, so a compaction does not outrun the slaves
 // that could be elected.
-func (w *worker) append(ctx context.Context, b *store.Batch, wait replication.Wait) error {
+func (w *worker) append(ctx context.Context, b *store.Batch, purpose store.Purpose) error {
+	if err := w.write(ctx, b, purpose); err != nil || w.Replica.Failover() {
+		return err
+	}
+	return w.Replica.AwaitDispatched(ctx)
+}
+
+// write is append, but waits only for slaves and not for an fsync.
+func (w *worker) write(ctx context.Context, b *store.Batch, purpose store.Purpose) error {
 	if err := w.writing.LockContext(ctx); err != nil {
 		return err
 	}
-	_, err := w.Replica.Append(w.env.Tasks.Context(), b, wait) // not ctx: it must not be written after the role has ended
+	// Not ctx: it must not be written after the role has ended.
+	_, err := w.Replica.Append(w.env.Tasks.Context(), b, replication.Options{Wait: replication.NoWait, Purpose: purpose})
 	w.writing.Unlock()
-	if err != nil {
+	if err != nil || !w.Replica.Failover() {
 		return err
 	}
 	return w.Replica.AwaitDispatched(ctx)

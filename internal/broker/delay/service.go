@@ -18,6 +18,10 @@ const (
 	maxRound = 256
 	// maxRoundBytes limits one read. The first record may exceed it.
 	maxRoundBytes = 1 << 20
+	// maxRunBytes ends a run before package logstate would split it, with room for a longer store host.
+	maxRunBytes = 36 << 10
+	// timerPause is how long a level waits for the delivery of its moved messages.
+	timerPause = 10 * time.Millisecond
 )
 
 // Log is what a Service needs of the store. Levels count from 0, as the queues of
@@ -27,6 +31,8 @@ type Log interface {
 	Levels() int
 	// Position returns the log position of a level's message.
 	Position(level int, offset int64) (int64, error)
+	// Positions returns up to limit of them from offset on, at least one if any exist.
+	Positions(level int, offset int64, limit int) ([]int64, error)
 	// Bounds returns a level's offset range [first, end).
 	Bounds(level int) (first, end int64)
 	// Due returns up to limit due times from offset on, at least one if any exist.
@@ -37,8 +43,13 @@ type Log interface {
 	// Queue returns the queue that now takes messages sent to a queue, or false without
 	// the topic. It does not block.
 	Queue(topic string, id int32) (int32, bool)
-	// Append stores records of one topic and queue, all or none. It does not wait for durability.
+	// Append stores a run of records, all or none. It does not wait for durability.
 	Append(records ...message.Record) error
+	// AsTimer makes the delivery of the message at a position a timer, and Move is Append for one such record.
+	AsTimer(r *message.Record, position, due int64)
+	Move(records ...message.Record) error
+	// MayFollowTimer reports whether a message that is due at a time may follow a moved one that is undelivered.
+	MayFollowTimer(due int64) bool
 	// Sync makes everything appended so far durable.
 	Sync(ctx context.Context) error
 }
@@ -205,20 +216,26 @@ func (s *Service) deliver(level int) (next, then int64, err error) {
 	}
 	s.mu.Lock()
 	n, then := s.schedule.Ready(level, due, time.Now().UnixMilli())
-	maxBytes := maxRoundBytes
-	if s.schedule.levels[level].pause > 0 { // the last round may have been too large for a full disk
-		maxBytes = 1
-	}
 	s.mu.Unlock()
 	if n == 0 {
 		return next, then, nil
 	}
-	records, end, err := s.log.Records(level, next, n, maxBytes)
-	if err != nil {
-		return next, 0, err
+	if s.log.MayFollowTimer(due[0]) {
+		return next, time.Now().Add(timerPause).UnixMilli(), nil
 	}
+	end, err := s.forward(level, next, n, nil, s.log.Append)
 	if end < next+int64(n) { // more is due than fits in one read
 		then = 0
+	}
+	return end, then, err
+}
+
+// forward takes up to n messages from offset next on out of a level, and passes their deliveries
+// to write. change, if not nil, changes each before. It returns the level's new offset.
+func (s *Service) forward(level int, next int64, n int, change func(r *message.Record, offset int64), write writer) (int64, error) {
+	records, end, err := s.log.Records(level, next, n, maxRoundBytes)
+	if err != nil {
+		return next, err
 	}
 	var batch run
 	var gone dropped
@@ -226,7 +243,7 @@ func (s *Service) deliver(level int) (next, then int64, err error) {
 	for _, rec := range records {
 		v, err := message.ParseView(rec)
 		if err != nil {
-			return next, 0, err
+			return s.offset(level), err
 		}
 		if v.QueueOffset() >= next+int64(n) {
 			break
@@ -240,17 +257,19 @@ func (s *Service) deliver(level int) (next, then int64, err error) {
 			gone.add(s.logger, level, r.Topic)
 			continue
 		}
+		if change != nil {
+			change(&r, v.QueueOffset())
+		}
 		if !batch.fits(&r) {
-			if err := s.append(level, &batch, v.QueueOffset()); err != nil {
-				return s.offset(level), 0, err
+			if err := s.append(level, &batch, v.QueueOffset(), write); err != nil {
+				return s.offset(level), err
 			}
 		}
 		batch.records = append(batch.records, r)
+		batch.bytes += message.RecordSize(&r)
 	}
-	if err := s.append(level, &batch, min(end, next+int64(n))); err != nil {
-		return s.offset(level), 0, err
-	}
-	return min(end, next+int64(n)), then, nil
+	err = s.append(level, &batch, min(end, next+int64(n)), write)
+	return s.offset(level), err
 }
 
 // route sets a message's queue. It returns false if the topic was deleted during the delay.
@@ -281,20 +300,30 @@ func (d *dropped) report(logger *slog.Logger, level int) {
 	}
 }
 
-// run is consecutive messages for the same queue.
-type run struct{ records []message.Record }
+// writer is Log.Append or Log.Move.
+type writer func(records ...message.Record) error
+
+// run is consecutive messages that one batch of the log can hold.
+type run struct {
+	records []message.Record
+	bytes   int
+}
 
 func (b *run) fits(r *message.Record) bool {
-	return len(b.records) == 0 || b.records[0].Topic == r.Topic && b.records[0].QueueID == r.QueueID
+	if len(b.records) == 0 {
+		return true
+	}
+	first := &b.records[0]
+	return first.Topic == r.Topic && first.QueueID == r.QueueID && first.QueueOffset == r.QueueOffset && b.bytes+message.RecordSize(r) <= maxRunBytes
 }
 
 // append stores and empties a run, and marks the level delivered up to end.
-func (s *Service) append(level int, b *run, end int64) error {
+func (s *Service) append(level int, b *run, end int64, write writer) error {
 	if len(b.records) > 0 {
-		if err := s.log.Append(b.records...); err != nil {
+		if err := write(b.records...); err != nil {
 			return fmt.Errorf("append to topic %q queue %d: %w", b.records[0].Topic, b.records[0].QueueID, err)
 		}
-		b.records = b.records[:0]
+		b.records, b.bytes = b.records[:0], 0
 	}
 	s.mu.Lock()
 	s.schedule.Delivered(level, end)

@@ -124,6 +124,12 @@ func (f *fakeLog) Levels() int { return len(f.delays) }
 
 func (f *fakeLog) Position(_ int, offset int64) (int64, error) { return offset + 1, nil }
 
+// These tests move no message. TestWaitingMessagesMoveOutOfOldFiles does.
+func (*fakeLog) Positions(int, int64, int) ([]int64, error) { return nil, errors.ErrUnsupported }
+func (*fakeLog) AsTimer(*message.Record, int64, int64)      {}
+func (*fakeLog) Move(...message.Record) error               { return errors.ErrUnsupported }
+func (*fakeLog) MayFollowTimer(int64) bool                  { return false }
+
 func (f *fakeLog) Queue(topic string, id int32) (int32, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

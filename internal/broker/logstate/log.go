@@ -19,6 +19,9 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
+// maxBatchBytes limits a batch of several records, so that it fits the share of deliveries under the smallest limit.
+const maxBatchBytes = 40 << 10
+
 // Log is how a master changes derived state. To close an entry exactly once, take a lock
 // that covers it, call CatchUp, check that the entry is open, call Append, and unlock.
 type Log struct {
@@ -68,7 +71,7 @@ func (l *Log) Read(position int64) (message.View, error) {
 // append that is written later. A record that enters no queue keeps its QueueOffset.
 func (l *Log) Append(records ...message.Record) error {
 	if !l.Chaos.On() {
-		return l.AppendAs(l.kindOf(records), records...)
+		return l.deliver(records)
 	}
 	for _, rec := range records {
 		list, twice, appended := []message.Record{rec}, false, func(error) {}
@@ -78,7 +81,7 @@ func (l *Log) Append(records ...message.Record) error {
 		if twice {
 			list = append(list, rec) // closing an entry again has no effect
 		}
-		err := l.AppendAs(replication.Internal, list...)
+		err := l.deliver(list)
 		if appended(err); err != nil {
 			return err
 		}
@@ -86,19 +89,21 @@ func (l *Log) Append(records ...message.Record) error {
 	return nil
 }
 
-// kindOf lets records use the last space of a full disk if the first closes an entry in the oldest
-// file. That file could otherwise never be deleted.
-func (l *Log) kindOf(records []message.Record) replication.Wait {
-	if len(records) > 0 && errors.Is(l.Storage.Store().Err(), store.ErrDiskFull) {
-		if closed := statemark.ClosedBy(&records[0]); closed > 0 && l.Storage.IsNearStart(closed) {
-			return replication.Unpins
-		}
+func (l *Log) deliver(records []message.Record) error {
+	if len(records) == 0 {
+		return nil
 	}
-	return replication.Internal
+	return l.AppendFor(store.ForDelivery, statemark.ClosedBy(&records[0]), records...)
 }
 
-// AppendAs is Append with replication.Internal, Frees or Unpins.
-func (l *Log) AppendAs(kind replication.Wait, records ...message.Record) error {
+// Move is Append for records that take waiting messages out of files that are to be deleted.
+func (l *Log) Move(records ...message.Record) error {
+	return l.AppendFor(store.ForCleaning, 0, records...)
+}
+
+// AppendFor is Append for any purpose, without chaos. serves is that of store.AppendOptions.
+func (l *Log) AppendFor(purpose store.Purpose, serves int64, records ...message.Record) error {
+	opts := replication.Options{Wait: replication.NoWait, Purpose: purpose, Serves: serves}
 	for len(records) > 0 {
 		batch, topic, queue := l.Storage.Store().NewBatch(), records[0].Topic, records[0].QueueID
 		number := records[0].QueueOffset
@@ -107,13 +112,17 @@ func (l *Log) AppendAs(kind replication.Wait, records ...message.Record) error {
 			counter.Store(number)
 			batch.Number(counter)
 		}
-		for ; len(records) > 0 && records[0].Topic == topic && records[0].QueueID == queue && records[0].QueueOffset == number; records = records[1:] {
+		joins := func(r *message.Record) bool {
+			fits := batch.Len() == 0 || batch.Bytes()+message.RecordSize(r) <= maxBatchBytes
+			return fits && r.Topic == topic && r.QueueID == queue && r.QueueOffset == number
+		}
+		for ; len(records) > 0 && joins(&records[0]); records = records[1:] {
 			records[0].StoreHost = l.Addr
 			if err := batch.Add(&records[0]); err != nil {
 				return err
 			}
 		}
-		if _, err := l.Replica.Append(l.Env.Tasks.Context(), batch, kind); err != nil {
+		if _, err := l.Replica.Append(l.Env.Tasks.Context(), batch, opts); err != nil {
 			return err
 		}
 	}

@@ -36,7 +36,8 @@ type Machine interface {
 	Restore([]byte) error
 }
 
-// Releaser is a Machine whose master can give up old records.
+// Releaser is a Machine whose master writes its state again on request. The records of the other
+// machines are messages, which the store has them move.
 type Releaser interface {
 	// Release reports that its pin blocks a deletion. It does not block.
 	Release(wanted store.Deletion)
@@ -127,7 +128,7 @@ func (r *Runner) apply(c store.StateChange) {
 		case c.Record == nil && m.Kind() != statemark.Pop && lite.IsQueue(c.DroppedTopic): // its records name the parent
 		case c.Record == nil:
 			m.DropTopic(c.DroppedTopic)
-		case m.Kind() == statemark.KindOf(c.Record):
+		case m.Kind() == statemark.KindOf(c.Record), m.Kind() == statemark.DelayLevel && statemark.LeavesLevel(c.Record):
 			m.Apply(c.Record)
 		}
 	}

@@ -3,6 +3,7 @@ package logstate
 import (
 	"cmp"
 	"encoding/binary"
+	"iter"
 	"slices"
 )
 
@@ -35,6 +36,32 @@ func (t *Table) Len() int { return t.open }
 
 // Slots returns all entries, open and closed. The slice is valid until the next change.
 func (t *Table) Slots() []Entry { return t.entries }
+
+// All yields the open entries by position.
+func (t *Table) All() iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		for _, e := range t.entries[t.first:] {
+			if e.Open() && !yield(e) {
+				return
+			}
+		}
+	}
+}
+
+// Put opens an entry at any position, or replaces it. It may move the others.
+func (t *Table) Put(e Entry, topic []byte) {
+	slot, found := t.search(e.Position)
+	t.Add(e, topic)
+	added := t.entries[len(t.entries)-1]
+	t.entries = t.entries[:len(t.entries)-1]
+	if !found {
+		t.entries = slices.Insert(t.entries, slot, Entry{})
+	} else if t.entries[slot].Open() {
+		t.open--
+	}
+	t.entries[slot] = added
+	t.first = min(t.first, slot)
+}
 
 // Add opens an entry after all others.
 func (t *Table) Add(e Entry, topic []byte) {

@@ -49,8 +49,8 @@ type Config struct {
 
 const delaysName = "delayOffset.json"
 
-// storageFormat keeps out the releases that do not replay metadata records.
-const storageFormat = 5
+// storageFormat keeps out the releases that do not replay moved transactions and delay levels.
+const storageFormat = 6
 
 // Tables are the four persistent tables. Each is safe for concurrent use.
 type Tables struct {

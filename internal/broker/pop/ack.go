@@ -120,7 +120,7 @@ func (s *Service) closeLocked(lock lock, acks []protocol.Ack, refuse func(int, e
 			changes = append(changes, change{Key: k, closed: closed})
 		}
 	}
-	if err := s.append(lock, changes...); err != nil {
+	if err := s.appendReceipts(lock, changes...); err != nil {
 		return 0, err
 	}
 	lock.acked.add(accepted)
@@ -235,7 +235,7 @@ func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *p
 			c.leased[i].popTime = popTime
 		}
 		resp.PopTime = time.UnixMilli(popTime)
-		err = s.append(lock, c)
+		err = s.appendReceipts(lock, c)
 		written = lock.written()
 		return err
 	}); err != nil {

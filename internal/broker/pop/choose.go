@@ -203,7 +203,7 @@ func (s *Service) choose(r *request, o order, lanes laneSet, now int64) (*select
 	sel := s.selections.Get().(*selection)
 	sel.room, sel.bytes, sel.lanes = r.limit, scan.MaxBytes, lanes
 	sel.mayPrefetch = r.retries != nil && !r.ordered && !topics.HasPriorities(r.topic.Attributes) && !s.Log.Env.Policy.NoPrefetch &&
-		s.Log.Storage.Store().Err() == nil // see kindOf
+		s.Log.Storage.Store().Err() == nil // a full broker has room for few receipts
 	for id := range r.queueIDs(o) {
 		p, _ := s.inspect(r, id, now, max(sel.room, 1))
 		if !p.ready() {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
-	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -67,7 +66,7 @@ func (s *Service) deleteDeadLetters(ctx context.Context, _ *node.Session, q *pro
 					gone = append(gone, letter.Offset)
 				}
 			}
-			return s.appendAs(replication.Frees, lock, s.deletion(k, gone))
+			return s.append(store.ForCleaning, 0, lock, s.deletion(k, gone))
 		}); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package pop
 
 import (
 	"context"
-	"errors"
 	"hash/maphash"
 	"slices"
 	"sync"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
@@ -32,6 +30,8 @@ type Config struct {
 	Lite    *subscribers.Table
 	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates. It counts one more failure.
 	DeadLetter func(group string, v message.View) (message.Record, error)
+	// Outcome calls write with the purposes that a copy of a message may have; see send.Handlers.Outcome.
+	Outcome func(group string, position int64, write func(store.Purpose) error) error
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
 	Use         func(ctx context.Context, group, topic string)
 	StartOffset func(group, topic string, queue int, fromLast bool) (offset int64, ok bool)
@@ -189,37 +189,13 @@ const (
 	entriesPerChange = 512
 )
 
-// append appends changes of the queues that lock covers.
-func (s *Service) append(lock lock, changes ...change) error {
-	if slices.ContainsFunc(changes, func(c change) bool { return len(c.leased) > 0 }) {
-		return s.appendAs(s.kindOf(changes), lock, changes)
-	}
-	return s.appendAs(replication.Frees, lock, changes) // at most one per leased entry
+// appendReceipts appends changes that end or extend deliveries, in the queues that lock covers.
+func (s *Service) appendReceipts(lock lock, changes ...change) error {
+	return s.append(store.ForReceipt, 0, lock, changes)
 }
 
-// kindOf lets leases use the last space of a disk that has no room for replication.Internal, if one is the first
-// delivery of a message from the oldest files. Finishing those frees space. Retries alone could use it all up.
-func (s *Service) kindOf(changes []change) replication.Wait {
-	st := s.Log.Storage.Store()
-	if full, ok := errors.AsType[*store.DiskFullError](st.Err()); !ok || full.Free > full.Min/2 {
-		return replication.Internal
-	}
-	for _, c := range changes {
-		for _, e := range c.leased {
-			if e.deliveries > 1 || e.behind || e.suspended {
-				continue
-			}
-			if units, _ := st.Units(c.Topic, c.Queue, e.offset, 1); len(units) > 0 {
-				if first, _ := st.FirstPosition(units[0].Position); s.Log.Storage.IsNearStart(first) {
-					return replication.Frees
-				}
-			}
-		}
-	}
-	return replication.Internal
-}
-
-func (s *Service) appendAs(kind replication.Wait, lock lock, changes []change) error {
+// append appends changes of the queues that lock covers. serves is that of store.AppendOptions.
+func (s *Service) append(purpose store.Purpose, serves int64, lock lock, changes []change) error {
 	if len(changes) == 0 {
 		return nil
 	}
@@ -250,11 +226,11 @@ func (s *Service) appendAs(kind replication.Wait, lock lock, changes []change) e
 		add(&c)
 	}
 	flush()
-	return s.appendRecords(kind, lock, records...)
+	return s.appendRecords(purpose, serves, lock, records...)
 }
 
-func (s *Service) appendRecords(kind replication.Wait, lock lock, records ...message.Record) error {
-	err := s.Log.AppendAs(kind, records...)
+func (s *Service) appendRecords(purpose store.Purpose, serves int64, lock lock, records ...message.Record) error {
+	err := s.Log.AppendFor(purpose, serves, records...)
 	lock.wrote(s.Log.Storage.Written())
 	return err
 }
@@ -263,7 +239,7 @@ func (s *Service) appendRecords(kind replication.Wait, lock lock, records ...mes
 func (s *Service) appendAll(changes []change) error {
 	slices.SortFunc(changes, func(a, b change) int { return compareKeys(a.Key, b.Key) })
 	first := lock{&s.stripes[0], allLanes}
-	err := s.appendAs(replication.Unpins, first, changes)
+	err := s.append(store.ForCleaning, 0, first, changes)
 	for _, c := range changes {
 		s.lockOf(c.Group, c.Topic, laneOf(c.Queue)).wrote(first.written())
 	}

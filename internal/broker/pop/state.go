@@ -108,6 +108,30 @@ func (s *State) Oldest() (position int64) {
 	return position
 }
 
+// Pin is state that must be written again before the log is deleted up to a position.
+type Pin struct{ Position, Bytes int64 }
+
+// Upper estimates of the encoded size of an entry, and of a change without its texts.
+const (
+	entryBytes  = 16
+	changeBytes = 16
+)
+
+// Pins returns the state of all queues.
+func (s *State) Pins() (pins []Pin) {
+	s.each(func(k Key, q *queue) {
+		pins = append(pins, Pin{q.position, int64(changeBytes + len(k.Group) + len(k.Topic) + len(q.attempt))})
+		for e := range q.all() {
+			if last := &pins[len(pins)-1]; last.Position == e.pin {
+				last.Bytes += entryBytes
+			} else {
+				pins = append(pins, Pin{e.pin, entryBytes})
+			}
+		}
+	})
+	return pins
+}
+
 // Snapshot implements logstate.Machine.
 func (s *State) Snapshot() (b []byte) {
 	s.mu.Lock()
@@ -226,15 +250,12 @@ func (s *State) Progress(group, topic string, queueID int, from int64) (inFlight
 	return inFlight, finished
 }
 
-// maxSparse limits the offsets that Sparse lists.
-const maxSparse = 4096
-
 // Sparse returns the offset below which a group needs only the listed messages, given that it needs
 // none below from. The result is from itself unless the group has finished later ones.
 func (s *State) Sparse(k Key, from int64) (end int64, unfinished []int64) {
 	end = from
 	s.view(k, func(q *queue) {
-		if q.open == 0 || q.open > maxSparse || from < q.committed() || len(q.early) > 0 || q.replayed {
+		if q.open == 0 || from < q.committed() || len(q.early) > 0 || q.replayed {
 			return
 		}
 		end = max(from, q.next)

@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // start gives a group its first offsets in a topic. As for pulls, it commits them for all
@@ -109,15 +110,19 @@ func (s *Service) takeFrom(ctx context.Context, r *request, order order, lanes l
 		if err != nil {
 			return err
 		}
-		var retries int64
+		var retries, oldest int64
 		for _, p := range sel.queues {
 			for _, m := range p.messages {
+				oldest = min(cmp.Or(oldest, m.record.Position()), m.record.Position())
 				if m.deliveries > 1 {
 					retries++
 				}
 			}
 			s.Log.Meta.Offsets.TakeReset(p.Group, p.Topic, p.Queue) // Forget has applied it
 			p.lease(r, popTime, deadlineAfter(now, invisible), sel.count > r.limit)
+			if s.Log.Meta.KeepsUnconsumed() {
+				p.pinToChange(0)
+			}
 			if len(p.leased) > 0 || p.hasEntries {
 				changes = append(changes, p.change)
 			} else { // only skipped messages, which a crash may repeat
@@ -125,7 +130,7 @@ func (s *Service) takeFrom(ctx context.Context, r *request, order order, lanes l
 				s.Log.Env.Watch.Changed(p.Group)
 			}
 		}
-		if err = s.append(lock, changes...); err == nil && retries > 0 {
+		if err = s.append(store.ForDelivery, oldest, lock, changes); err == nil && retries > 0 {
 			s.Log.Stats.Group(r.Group, r.Topic).Retries.Add(retries)
 		}
 		written = lock.written()
@@ -171,7 +176,7 @@ func (s *Service) takeBack(lock lock, changes []change, popTime, written int64) 
 			back = append(back, undo)
 		}
 	}
-	if err := s.append(lock, back...); err != nil {
+	if err := s.appendReceipts(lock, back...); err != nil {
 		s.Log.Env.Log.Warn("the messages of a failed pop use up an attempt", "group", changes[0].Group, "topic", changes[0].Topic, "err", err)
 	}
 }
@@ -200,10 +205,15 @@ func (p *picked) lease(r *request, popTime, deadline int64, prefetched bool) {
 // compacted. Its messages outlive the log.
 func (c *change) pinCompacted(topic protocol.TopicConfig, from int64) {
 	if topics.IsCompacted(topic.Attributes) {
-		for i := range c.leased {
-			if c.leased[i].offset >= from {
-				c.leased[i].pin = 0
-			}
+		c.pinToChange(from)
+	}
+}
+
+// pinToChange is for entries whose messages outlive the log.
+func (c *change) pinToChange(from int64) {
+	for i := range c.leased {
+		if c.leased[i].offset >= from {
+			c.leased[i].pin = 0
 		}
 	}
 }

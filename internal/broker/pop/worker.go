@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
@@ -77,12 +76,11 @@ func (w *worker) round(ctx context.Context) (time.Time, error) {
 	case w.sweepAt.IsZero():
 		w.sweepAt, w.sweptUpTo = now.Add(sweepInterval), w.Log.Storage.Written()
 	}
+	var unstored error // it must not keep the other queues or the sweep from freeing space
 	for _, k := range keys {
-		if err := w.AsMaster(ctx, func() error {
+		unstored = cmp.Or(w.AsMaster(ctx, func() error {
 			return w.lockedQueue(ctx, k, func(lock lock) error { return w.deadLetter(lock, k) })
-		}); err != nil {
-			return now, err
-		}
+		}), unstored)
 		next = now.UnixMilli()
 	}
 	idleUpTo, wanted := int64(0), *cmp.Or(w.State.wanted.Swap(nil), new(store.Deletion))
@@ -103,9 +101,9 @@ func (w *worker) round(ctx context.Context) (time.Time, error) {
 		}
 	}
 	if next <= w.sweepAt.UnixMilli() {
-		return time.UnixMilli(next), nil
+		return time.UnixMilli(next), unstored
 	}
-	return w.sweepAt, nil
+	return w.sweepAt, unstored
 }
 
 // deadLetter closes entries whose last delivery has expired.
@@ -114,13 +112,18 @@ func (w *worker) deadLetter(lock lock, k Key) error {
 	now, c := time.Now().UnixMilli(), change{Key: k}
 	w.State.view(k, func(q *queue) {
 		due, _ = q.due(true, now, maxRound)
+		// On a full broker only the dead letter of the first entry may fit.
+		if first := q.find(q.committed()); first != nil && first.final() && !slices.Contains(due, *first) {
+			due = append(due, *first)
+		}
 		due = slices.DeleteFunc(due, func(e entry) bool { return w.State.expiry(&e) > now })
+		slices.SortFunc(due, func(a, b entry) int { return cmp.Compare(a.offset, b.offset) })
 		c.next, c.attempt = q.next, q.attempt
 	})
 	committed, _ := w.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
 	group, configured := w.Log.Meta.Groups.Get(k.Group)
 	_, hasTopic := w.Log.Meta.Topics.Get(k.Topic)
-	var records []message.Record
+	var unstored error
 	for bytes := 0; len(due) > 0 && bytes < scan.MaxBytes; due = due[1:] {
 		e := due[0]
 		v, err := w.reread(k, e)
@@ -139,19 +142,21 @@ func (w *worker) deadLetter(lock lock, k Key) error {
 		rec.Properties = message.WithLastError(rec.Properties, expiredReason)
 		markDeadLetter(&rec, k, e.offset)
 		rec.ReconsumeTimes, rec.PreparedTransactionOffset = rec.ReconsumeTimes-1+e.deliveries, statemark.Pop.Closing(e.pin)
-		records, bytes = append(records, rec), bytes+len(v)
+		write := func(purpose store.Purpose) error { return w.appendRecords(purpose, v.Position(), lock, rec) }
+		if err := w.Outcome(k.Group, v.Position(), write); err != nil {
+			unstored = err
+			break
+		}
+		w.Log.Stats.Group(k.Group, k.Topic).DeadLetters.Add(1)
+		bytes += len(v)
 	}
 	if len(c.leased) == 0 && !hasTopic { // otherwise next tells this change from an acknowledgement
 		c.next, c.attempt = 0, "" // it must not outlive a deletion of the topic
 	}
-	err := w.appendRecords(replication.Internal, lock, records...)
-	if err == nil && len(records) > 0 {
-		w.Log.Stats.Group(k.Group, k.Topic).DeadLetters.Add(int64(len(records)))
-	}
 	if len(c.closed)+len(c.leased) > 0 {
-		err = errors.Join(err, w.append(lock, c))
+		return errors.Join(unstored, w.appendReceipts(lock, c))
 	}
-	return err
+	return unstored
 }
 
 // sweep releases the log. It closes the entries that a pull consumer has finished or whose
@@ -199,7 +204,13 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 			changes = append(changes, idle...)
 		}
 	}
-	return errors.Join(unsaved, w.appendAll(changes))
+	err := w.appendAll(changes)
+	if err == nil && len(changes) > 0 && wanted.Last > 0 {
+		if err = st.Sync(w.Log.Env.Tasks.Context()); err == nil {
+			st.DeleteExpired() // the deletion has waited for this
+		}
+	}
+	return errors.Join(unsaved, err)
 }
 
 // saveOffsets makes the offsets of queues as durable as the records that follow.

@@ -23,14 +23,6 @@ const (
 	WaitIfFailover
 	// NoWait returns after the local write.
 	NoWait
-	// Internal is NoWait for a record that releases a retention pin. It may use the
-	// space that the disk guard reserves.
-	Internal
-	// Frees is Internal for a small record that lets retention delete what KeepUnconsumed keeps.
-	// With that setting it may use all of the reserve.
-	Frees
-	// Unpins is Frees for a record that releases a pin of the log, also without KeepUnconsumed.
-	Unpins
 )
 
 // Appended describes a stored batch.
@@ -41,24 +33,28 @@ type Appended struct {
 	ReplicaErr            error // why too few slaves have acknowledged it
 }
 
-// Append writes a batch to the master's log. Its errors are wire errors.
-func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (Appended, error) {
-	return r.AppendFor(ctx, 1, batch, wait)
+// Options are those of one Append. The other fields are those of store.AppendOptions.
+type Options struct {
+	Wait    Wait
+	Purpose store.Purpose
+	Serves  int64
+	Callers int
 }
 
-// AppendFor is Append for a batch that several callers share.
-func (r *Replica) AppendFor(ctx context.Context, callers int, batch *store.Batch, wait Wait) (Appended, error) {
+// Append writes a batch to the master's log. Its errors are wire errors.
+func (r *Replica) Append(ctx context.Context, batch *store.Batch, opts Options) (Appended, error) {
 	if r.meta.Topics.HasUnlogged() { // the next master must have the topic of each message
 		if _, err := r.meta.LogChanges(); err != nil {
 			return Appended{}, err
 		}
 	}
-	return r.append(ctx, callers, batch, wait)
+	return r.append(ctx, batch, opts)
 }
 
-func (r *Replica) append(ctx context.Context, callers int, batch *store.Batch, wait Wait) (_ Appended, err error) {
+func (r *Replica) append(ctx context.Context, batch *store.Batch, opts Options) (_ Appended, err error) {
+	wait := opts.Wait
 	role, slaves := r.Role(), r.slaves.Load() // once: the broker may be fenced during the write
-	tooFewReplicas, noWait := false, wait == NoWait || wait >= Internal
+	tooFewReplicas, noWait := false, wait == NoWait
 	if !noWait {
 		if tooFewReplicas, err = r.checkReplicas(slaves); err != nil {
 			return Appended{}, err
@@ -66,10 +62,7 @@ func (r *Replica) append(ctx context.Context, callers int, batch *store.Batch, w
 	}
 	_ = r.saveStaticRun() // Persist reports the error; on a full disk the append fails too
 	records := int64(batch.Len())
-	// A failed message that cannot be sent back would block its queue forever on a full disk.
-	reserve := wait >= Internal || wait == WaitIfFailover && r.meta.KeepsUnconsumed()
-	opts := store.AppendOptions{NoWait: noWait, UseReserve: reserve, Frees: wait == Unpins || wait == Frees && r.meta.KeepsUnconsumed(), Callers: callers}
-	at, err := r.store().Append(ctx, batch, opts)
+	at, err := r.store().Append(ctx, batch, store.AppendOptions{NoWait: noWait, Purpose: opts.Purpose, Serves: opts.Serves, Callers: opts.Callers})
 	if err != nil && !errors.Is(err, store.ErrFlushTimeout) {
 		return Appended{}, r.writeError(err)
 	}

@@ -20,7 +20,8 @@ func (r *Replica) AppendChange(body []byte) error {
 	})); err != nil {
 		return err
 	}
-	_, err := r.append(r.env.Tasks.Context(), 1, batch, Unpins) // records that free the disk may have to follow it
+	// Records that free the disk may have to follow it.
+	_, err := r.append(r.env.Tasks.Context(), batch, Options{Wait: NoWait, Purpose: store.ForCleaning})
 	return err
 }
 

@@ -40,6 +40,16 @@ type holder struct {
 	bytes        int64 // an estimate
 }
 
+const deadLetterRemedy = "resend or delete them (Admin.ResendAndDeleteDeadLetters, Admin.DeleteDeadLetters)"
+
+func (h holder) String() string {
+	return fmt.Sprintf("; %s: %s to free about %d KiB", h.what, h.remedy, max(h.bytes>>10, 1))
+}
+
+func compareHolders(a, b holder) int {
+	return cmp.Or(cmp.Compare(a.bytes, b.bytes), cmp.Compare(b.what, a.what))
+}
+
 // WhyFull is the storage's hook of that name. It names the largest holder of space, or returns "".
 // Each refused send calls it, so its result lasts a second.
 func (p *Policy) WhyFull() string {
@@ -53,8 +63,12 @@ func (p *Policy) WhyFull() string {
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
 	if all := slices.Concat(p.backlogHolders(), p.pendingHolders(), p.queueHolders()); len(all) > 0 {
-		h := slices.MaxFunc(all, func(a, b holder) int { return cmp.Or(cmp.Compare(a.bytes, b.bytes), cmp.Compare(b.what, a.what)) })
-		text, lasts = fmt.Sprintf("; %s: %s to free about %d KiB", h.what, h.remedy, max(h.bytes>>10, 1)), time.Second
+		h := slices.MaxFunc(all, compareHolders)
+		text, lasts = h.String(), time.Second
+		letters := slices.DeleteFunc(all, func(h holder) bool { return h.remedy != deadLetterRemedy })
+		if len(letters) > 0 && h.remedy != deadLetterRemedy && p.replacements.outcomesWait() {
+			text += "; consumers wait for space for their retries and dead letters" + slices.MaxFunc(letters, compareHolders).String()
+		}
 	}
 	p.whyFull.Store(&reason{text, time.Now().Add(max(lasts, whyFullRest*time.Since(began)))})
 	return text
@@ -92,7 +106,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64) holder {
 		remedy = "consume them, or delete the topic (Admin.DeleteTopic)"
 	case b.Topic == message.DLQTopic(b.Group):
 		what = "dead letters of consumer group " + b.Group
-		remedy = "resend or delete them (Admin.DeleteDeadLetters)"
+		remedy = deadLetterRemedy
 	}
 	return holder{keeps + " " + what, remedy, bytes}
 }
@@ -156,7 +170,7 @@ func (p *Policy) queueHolders() (list []holder) {
 		longest := slices.MaxFunc(compacted, func(a, b store.QueueID) int { return cmp.Compare(length(a), length(b)) })
 		if bytes := st.CompactedBytes(); bytes > 0 {
 			what := fmt.Sprintf("compacted topics such as %s keep their latest values", longest.Topic)
-			list = append(list, holder{what, "delete them (Admin.DeleteTopic)", bytes})
+			list = append(list, holder{what, "delete keys (Table.Delete), or the topic (Admin.DeleteTopic)", bytes})
 		}
 	}
 	return list

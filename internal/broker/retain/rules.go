@@ -33,6 +33,8 @@ type Policy struct {
 	Pending func() []Pending
 	Full    func()
 
+	replacements replacements
+
 	listings atomic.Pointer[map[string]listing]          // see lister
 	scans    atomic.Pointer[map[store.QueueID]queueScan] // see lightScanner
 	whyFull  atomic.Pointer[reason]

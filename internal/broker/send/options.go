@@ -17,7 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// maxImmunity limits CHECK_IMMUNITY_TIME_IN_SECONDS, because an open transaction pins the log.
+// maxImmunity limits CHECK_IMMUNITY_TIME_IN_SECONDS, because the log keeps an open transaction.
 const maxImmunity = 72 * time.Hour
 
 // propPriority is a property of RocketMQ 5.5 that users may also set through Message.Properties.

@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // firstRetryLevel is the delay level of the first retry. Each further retry uses
@@ -60,13 +61,23 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	if err != nil {
 		return nil, err
 	}
-	batch := h.Storage.Store().NewBatch()
-	if err := batch.Add(&rec); err != nil {
-		return nil, illegalMessage(err)
+	var at replication.Appended
+	var bytes int
+	var illegal error
+	err = h.Outcome(q.Group, q.Position, func(purpose store.Purpose) (err error) {
+		batch := h.Storage.Store().NewBatch()
+		if illegal = batch.Add(&rec); illegal != nil {
+			return illegal
+		}
+		bytes = batch.Bytes()
+		at, err = h.Replica.Append(ctx, batch, replication.Options{Wait: replication.WaitIfFailover, Purpose: purpose, Serves: q.Position})
+		return err
+	})
+	if illegal != nil {
+		return nil, illegalMessage(illegal)
 	}
-	bytes, dead := batch.Bytes(), message.IsDLQTopic(rec.Topic)
+	dead := message.IsDLQTopic(rec.Topic)
 	// RocketMQ reports every failure here as code 1 with the name of a status.
-	at, err := h.Replica.Append(ctx, batch, replication.WaitIfFailover)
 	switch refusal, refused := errors.AsType[*protocol.Error](err); {
 	case refused:
 		return nil, protocol.Errorf(protocol.SystemError, "SERVICE_NOT_AVAILABLE: %s", refusal.Remark)
@@ -84,6 +95,23 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	h.Stats.Stored(at.StoreTime, topic, stats.Normal, 1, bytes)
 	h.countSentBack(at.StoreTime, q.Group, rec.Properties, dead)
 	return &protocol.ConsumerSendMsgBackResponse{}, nil
+}
+
+// Outcome calls write to store a group's retry or dead letter of the message at a position. If the share of
+// outcomes is used up, it tries again with that of deliveries, provided that the copy releases the message.
+func (h *Handlers) Outcome(group string, position int64, write func(store.Purpose) error) error {
+	err := write(store.ForOutcome)
+	if !errors.Is(err, protocol.ErrDiskFull) {
+		return err
+	}
+	purpose, undo := h.Replace(group, position)
+	if undo == nil {
+		return err
+	}
+	if err = write(purpose); err != nil {
+		undo()
+	}
+	return err
 }
 
 // isResend reports whether a send-back has the form that Admin.ResendDeadLetter gives it.

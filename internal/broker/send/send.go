@@ -26,6 +26,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Config holds the settings and the broker parts that sends use.
@@ -52,6 +53,8 @@ type Config struct {
 	PopFailures  func(group string, v message.View) int32
 	IsDeleted    func(record []byte) bool // see pop.Deleted
 	CheckUnnamed func(topic string) error // see litetopics.Service
+	// Replace is retain.Policy.Replace.
+	Replace func(group string, position int64) (_ store.Purpose, undo func())
 	// OnlyAssigned reports whether a group without members pulls a topic.
 	OnlyAssigned func(group, topic string) bool
 }
@@ -152,7 +155,13 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	if q.Shared {
 		callers = n
 	}
-	at, err := h.Replica.AppendFor(ctx, callers, batch, opts.wait)
+	purpose := store.ForMessage
+	if message.IsRetryTopic(q.Topic) && q.ReconsumeTimes > 0 { // in place of a send-back
+		purpose = store.ForOutcome
+	} else if topics.IsCompacted(topic.Attributes) && !q.Batch && len(q.Body) == 0 { // a tombstone, which releases its key's value
+		purpose = store.ForReplacement
+	}
+	at, err := h.Replica.Append(ctx, batch, replication.Options{Wait: opts.wait, Purpose: purpose, Callers: callers})
 	if appended(err); err != nil {
 		return nil, err
 	}

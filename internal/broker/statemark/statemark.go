@@ -26,7 +26,17 @@ const positionBits = 56
 func (k Kind) Closing(position int64) int64 { return int64(k)<<positionBits | position }
 
 // KindOf returns the kind of a state record.
-func KindOf(v message.View) Kind { return Kind(v.PreparedTransactionOffset() >> positionBits) }
+func KindOf(v message.View) Kind {
+	if LeavesLevel(v) {
+		return Timer
+	}
+	return markOf(v)
+}
+
+func markOf(v message.View) Kind { return Kind(v.PreparedTransactionOffset() >> positionBits) }
+
+// LeavesLevel reports whether v is a timer that closes the message of a delay level.
+func LeavesLevel(v message.View) bool { return markOf(v) == DelayLevel && Opens(v) }
 
 // Closes returns the position of the entry that v closes, or 0.
 func Closes(v message.View) int64 { return v.PreparedTransactionOffset() & (1<<positionBits - 1) }

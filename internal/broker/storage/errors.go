@@ -26,18 +26,32 @@ func withSentinel(err error) error {
 
 // Refusal describes an error that blocks writes, for producers and the status.
 func (s *Storage) Refusal(err error) string {
-	if full, ok := errors.AsType[*store.DiskFullError](err); ok && full.Max > 0 {
-		return fmt.Sprintf("%s refuses sends: %s takes %d of at most %d KiB (BrokerConfig.MaxBytes), and %d KiB must stay free; reads continue%s",
-			s.cfg.Broker, full.Dir, full.Used>>10, full.Max>>10, full.Min>>10, s.hooks.Load().WhyFull())
-	} else if ok {
-		minimum, why := "BrokerConfig.MinFreeBytes", s.hooks.Load().WhyFull()
-		if why != "" && s.cfg.MinFreeBytes == 0 && s.cfg.FreeBytes == nil { // only the default has a pledge
-			minimum += ", and room to move the kept messages"
-		}
-		return fmt.Sprintf("%s refuses sends: %d MiB free on %s, minimum %d MiB (%s); reads continue%s",
-			s.cfg.Broker, full.Free>>20, full.Dir, full.Min>>20, minimum, why)
+	full, ok := errors.AsType[*store.DiskFullError](err)
+	switch {
+	case !ok:
+		return err.Error() + "; reads continue"
+	case full.Oversized && full.Max > 0:
+		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes more than its %d KiB "+
+			"(BrokerConfig.MaxBytes); send less at once, or raise the limit", s.cfg.Broker, full.Max>>10)
+	case full.Oversized:
+		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes %d MiB free on %s; "+
+			"send less at once, or free disk space", s.cfg.Broker, full.Min>>20, full.Dir)
 	}
-	return err.Error() + "; reads continue"
+	why := s.hooks.Load().WhyFull()
+	if full.Max > 0 {
+		use := ""
+		if why != "" {
+			use = " to deliver and move its messages"
+		}
+		return fmt.Sprintf("%s refuses sends: %s takes %d of at most %d KiB (BrokerConfig.MaxBytes), and %d KiB must stay free%s; reads continue%s",
+			s.cfg.Broker, full.Dir, full.Used>>10, full.Max>>10, full.Min>>10, use, why)
+	}
+	minimum := "BrokerConfig.MinFreeBytes"
+	if why != "" {
+		minimum += ", or the room to deliver the kept messages"
+	}
+	return fmt.Sprintf("%s refuses sends: %d MiB free on %s, minimum %d MiB (%s); reads continue%s",
+		s.cfg.Broker, full.Free>>20, full.Dir, full.Min>>20, minimum, why)
 }
 
 // WriteError converts the error of a write to a wire error.

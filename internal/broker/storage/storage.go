@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"sync/atomic"
 	"time"
 
@@ -36,6 +37,8 @@ type Hooks struct {
 
 	Rules    func() map[store.QueueID]store.Rule
 	CarryDue func()
+	Pins     func() iter.Seq2[int64, int64]
+	MovePins func(ctx context.Context, upTo int64) error
 	Removed  func(store.DeletionReason, map[store.QueueID]store.Range)
 	// WhyFull returns what keeps retention from freeing the disk, or "".
 	WhyFull func() string
@@ -64,6 +67,8 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		KeepFrom: func(store.Deletion) int64 { return 0 }, // the pins are not known yet
 		Rules:    func() map[store.QueueID]store.Rule { return nil }, CarryDue: func() {},
 		Removed: func(store.DeletionReason, map[store.QueueID]store.Range) {}, WhyFull: func() string { return "" },
+		Pins:     func() iter.Seq2[int64, int64] { return func(func(int64, int64) bool) {} },
+		MovePins: func(context.Context, int64) error { return nil },
 	})
 	cfg.MergeArrivals = true
 	cfg.Arrived = func(topic string, queueID int, offset, tagsCode int64) {
@@ -82,6 +87,8 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 	cfg.CompactionDue = func(wanted store.Deletion) { s.hooks.Load().CompactionDue(wanted) }
 	cfg.Rules = func() map[store.QueueID]store.Rule { return s.hooks.Load().Rules() }
 	cfg.CarryDue = func() { s.hooks.Load().CarryDue() }
+	cfg.Pins = func() iter.Seq2[int64, int64] { return s.hooks.Load().Pins() }
+	cfg.MovePins = func(ctx context.Context, upTo int64) error { return s.hooks.Load().MovePins(ctx, upTo) }
 	cfg.Removed = func(why store.DeletionReason, queues map[store.QueueID]store.Range) {
 		s.hooks.Load().Removed(why, queues)
 	}
@@ -135,12 +142,6 @@ func (s *Storage) ClockIsBehind() bool { return time.Until(s.Store().LastStoreTi
 
 // DelayOf returns the delay of a level, counted from 1.
 func (s *Storage) DelayOf(level int) time.Duration { return s.cfg.DelayLevels[level-1] }
-
-// IsNearStart reports whether a position is within two files of the log's start.
-func (s *Storage) IsNearStart(position int64) bool {
-	st := s.Store()
-	return st.BytesBetween(st.Positions().Min, position) <= 2*cmp.Or(s.cfg.FileSize, store.DefaultFileSize)
-}
 
 // ReadOnly reports whether the log was found corrupt when it was opened.
 func (s *Storage) ReadOnly() bool { return errors.Is(s.Store().Err(), store.ErrReadOnly) }

@@ -3,7 +3,8 @@
 //
 // A timer is a prepared record under its real topic, with its due time in TIMER_OUT_MS.
 // One later record closes it: the delivered copy, a recall, or a prepared copy that moves
-// it out of a file that retention wants to delete.
+// it out of a file that retention wants to delete. The message of a delay level moves by
+// becoming a timer.
 //
 // Differs: RocketMQ has a timer topic and a wheel with one-second slots.
 package timer

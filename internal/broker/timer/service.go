@@ -1,28 +1,22 @@
 package timer
 
 import (
-	"cmp"
 	"context"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/store"
 )
 
 const (
 	// A round holds the lock for at most this many records and bytes.
 	maxRound      = 256
 	maxRoundBytes = 1 << 20
-	// smallRoundBytes replaces maxRoundBytes after a failure, whose cause may be a full disk.
-	smallRoundBytes = 32 << 10
 
 	firstBackoff = 100 * time.Millisecond
 	// maxSleep is the longest backoff. It also limits the lateness after a clock step or a suspend.
@@ -87,22 +81,19 @@ func (s *Service) Exclusively(ctx context.Context, f func() error) error {
 // worker is the delivery loop of one master role.
 type worker struct {
 	*Service
-	retryAt  time.Time // when to retry skipped timers; zero = none
-	failing  bool      // the last round has failed
-	moveUpTo int64     // timers up to this position are being moved; 0 = none
+	retryAt time.Time // when to retry skipped timers; zero = none
 }
 
 func (w *worker) run(ctx context.Context) {
 	var backoff time.Duration
 	for ctx.Err() == nil {
 		sleep, err := w.round(ctx)
-		if w.failing = err != nil; !w.failing {
+		if err == nil {
 			backoff = 0
 		} else {
 			if backoff == 0 && ctx.Err() == nil {
 				w.log.Env.Log.Warn("timers are not delivered: retrying", "err", err)
 			}
-			w.state.requeue()
 			backoff = min(max(2*backoff, firstBackoff), maxSleep)
 			sleep = backoff
 		}
@@ -117,7 +108,7 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// round delivers and moves some timers, and returns the time until the next round.
+// round delivers some timers, and returns the time until the next round.
 func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 	if !w.retryAt.IsZero() && !time.Now().Before(w.retryAt) {
 		w.retryAt = time.Time{}
@@ -125,23 +116,23 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 	}
 	var next int64
 	err = w.Exclusively(ctx, func() error {
+		w.state.setDelivering(true)
+		defer w.state.setDelivering(false)
 		var records []message.Record
 		records, next = w.takeDue()
-		if err := w.log.Append(records...); err != nil || len(records) == 0 {
+		if err := w.log.Append(records...); err != nil {
+			w.state.requeue()
 			return err
 		}
-		w.log.Stats.TimersFired.Add(time.Now(), int64(len(records)), 0)
+		if len(records) > 0 {
+			w.log.Stats.TimersFired.Add(time.Now(), int64(len(records)), 0)
+		}
 		for i := range records {
 			w.log.Stats.Topic(records[i].Topic).TimersFired.Add(1)
 		}
 		return nil
 	})
-	if last := w.state.releaseUpTo.Swap(0); last > w.moveUpTo && w.worthMoving(last) {
-		w.moveUpTo = last
-	}
 	switch {
-	case w.moveUpTo > 0: // also after an error: it may free the space for the deliveries
-		return 0, cmp.Or(err, w.Exclusively(ctx, w.move))
 	case err != nil:
 		return 0, err
 	case next == 0:
@@ -150,29 +141,13 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 	return min(time.Until(time.UnixMilli(next)), maxSleep), nil
 }
 
-func (w *worker) roundBytes() int {
-	if w.failing {
-		return smallRoundBytes
-	}
-	return maxRoundBytes
-}
-
 // takeDue returns the deliveries of one round, and when more may be due; 0 = never.
 // A timer that cannot be delivered stays pending and does not hold up the others.
 func (w *worker) takeDue() (records []message.Record, next int64) {
 	now, bytes := time.Now().UnixMilli(), 0
 	taken := make(map[int64]bool) // a compaction by a topic deletion undoes take
-	var oldest []logstate.Entry
-	if w.failing && store.IsDiskFull(w.log.Storage.Store().Err()) { // then only the timers that block retention can be delivered
-		oldest = w.state.After(0, maxRound)
-	}
-	for len(taken) < maxRound && bytes < w.roundBytes() {
-		var position, due int64
-		if len(oldest) > 0 && oldest[0].Due <= now && w.log.Storage.IsNearStart(oldest[0].Position) {
-			position, oldest = oldest[0].Position, oldest[1:]
-		} else {
-			position, due = w.state.take(now)
-		}
+	for len(taken) < maxRound && bytes < maxRoundBytes {
+		position, due := w.state.take(now)
 		if position == 0 {
 			return records, due
 		}
@@ -193,47 +168,4 @@ func (w *worker) takeDue() (records []message.Record, next int64) {
 		}
 	}
 	return records, now
-}
-
-// worthMoving estimates whether timers take less than half of the log up to a position.
-func (w *worker) worthMoving(last int64) bool {
-	n, positions := w.state.sample(last, 32)
-	var bytes int64
-	for _, position := range positions {
-		v, _ := w.log.Read(position) // move reports an error
-		bytes += int64(len(v))
-	}
-	return n > 0 && 2*int64(n)*(bytes/int64(len(positions))) < w.log.Storage.Store().BytesBetween(0, last)
-}
-
-// move appends the oldest timers again, so that their files can be deleted.
-func (w *worker) move() error {
-	var records []message.Record
-	bytes := 0
-	for _, e := range w.state.After(0, maxRound) {
-		if e.Position > w.moveUpTo || bytes >= w.roundBytes() {
-			break
-		}
-		v, err := w.log.Read(e.Position)
-		if w.log.Replica.IsLost(e.Position, err) {
-			return w.log.GiveUp(statemark.Timer, e.Position, err) // the next round moves the others
-		} else if err != nil {
-			w.log.Env.Log.Warn("an unreadable timer keeps the log from being deleted", "position", e.Position, "err", err)
-			break
-		}
-		if _, ok := w.log.Meta.Topics.Get(string(v.Topic())); !ok {
-			break // a copy after the topic's deletion would reopen the timer
-		}
-		rec := statemark.Timer.Copy(v, message.FlagTransactionPrepared)
-		rec.QueueOffset = cmp.Or(v.QueueOffset(), e.Position)                                                              // see origins
-		if stored, _ := message.Property(rec.Properties, message.PropTimerOutMs); stored != strconv.FormatInt(e.Due, 10) { // fast-forwarded
-			others := message.AppendWithout(nil, rec.Properties, message.PropTimerOutMs)
-			rec.Properties = string(message.AppendProperty(others, message.PropTimerOutMs, strconv.FormatInt(e.Due, 10)))
-		}
-		records, bytes = append(records, rec), bytes+len(v)
-	}
-	if len(records) == 0 {
-		w.moveUpTo = 0
-	}
-	return w.log.Append(records...)
 }

@@ -3,21 +3,17 @@ package timer
 import (
 	"container/heap"
 	"hash/crc32"
-	"sort"
 	"strconv"
-	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/store"
 )
 
 // State is the logstate.Machine of pending timers.
 type State struct {
-	wake        chan struct{} // capacity 1: the service has work sooner than it planned
-	releaseUpTo atomic.Int64  // the last position that retention wants; 0 = none
+	wake chan struct{} // capacity 1: the service has work sooner than it planned
 
 	logstate.Guarded         // its Mu guards the rest
 	origins          origins // may include closed timers
@@ -26,7 +22,8 @@ type State struct {
 	taken  []int32 // removed from byDue by take
 	byHash hashIndex
 
-	advanced int64 // milliseconds of all Advance calls
+	delivering bool  // a round has taken timers and not yet appended them
+	advanced   int64 // milliseconds of all Advance calls
 }
 
 // NewState returns a State without timers.
@@ -91,10 +88,14 @@ func (s *State) Restore(snapshot []byte) (err error) {
 	return err
 }
 
-// Release implements logstate.Releaser.
-func (s *State) Release(wanted store.Deletion) {
-	s.releaseUpTo.Store(wanted.Last)
-	node.Signal(s.wake)
+// Positions returns those of all pending timers.
+func (s *State) Positions() (positions []int64) {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	for e := range s.Table.All() {
+		positions = append(positions, e.Position)
+	}
+	return positions
 }
 
 func (s *State) compact() {
@@ -152,24 +153,4 @@ func (s *State) candidates(uniqKey string, due int64) (positions []int64) {
 		}
 	}
 	return positions
-}
-
-// sample returns the number of timers up to a position, and up to limit of their
-// positions, evenly spread.
-func (s *State) sample(last int64, limit int) (n int, positions []int64) {
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	slots := s.Table.Slots()
-	slots = slots[:sort.Search(len(slots), func(i int) bool { return slots[i].Position > last })]
-	step := min(len(slots), s.Table.Len())/limit + 1
-	for _, e := range slots {
-		if !e.Open() {
-			continue
-		}
-		if n == len(positions)*step {
-			positions = append(positions, e.Position)
-		}
-		n++
-	}
-	return n, positions
 }

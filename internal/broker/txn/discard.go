@@ -43,15 +43,6 @@ func (s *Service) discard(ctx context.Context, v message.View, reason string) er
 	})
 }
 
-// giveUp closes a transaction whose record is lost.
-func (s *Service) giveUp(ctx context.Context, position int64, cause error) error {
-	if _, err := s.Log.Replica.BeginWrite(protocol.CodeEndTransaction); err != nil {
-		return err
-	}
-	defer s.Log.Replica.EndWrite()
-	return s.locked(ctx, position, func() error { return s.Log.GiveUp(statemark.Transaction, position, cause) })
-}
-
 func withoutDiscardProperties(props string) []byte {
 	return message.AppendWithout(nil, props, message.PropRealTopic, message.PropRealQueueID, message.PropTransactionCheckTimes, message.PropCheckImmunityTime)
 }
@@ -71,7 +62,7 @@ func (s *Service) resume(ctx context.Context, _ *node.Session, q *protocol.Resum
 	if err := batch.Add(&rec); err != nil {
 		return nil, err
 	}
-	if _, err := s.Log.Replica.Append(ctx, batch, replication.NoWait); err != nil {
+	if _, err := s.Log.Replica.Append(ctx, batch, replication.Options{Wait: replication.NoWait}); err != nil {
 		return nil, err
 	}
 	if err := s.Log.Replica.AwaitDurable(ctx); err != nil {

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -27,7 +28,9 @@ func (s *Service) mayEnd(c *access.Caller, q *protocol.EndTransactionRequest) er
 		return nil // it has no effect
 	}
 	v, err := s.prepared(q)
-	if err != nil {
+	if errors.Is(err, errCommitted) {
+		return nil // the request has named its topic
+	} else if err != nil {
 		return err
 	}
 	return c.Topic(string(v.Topic()), acl.Pub)
@@ -63,6 +66,8 @@ func (s *Service) decide(ctx context.Context, q *protocol.EndTransactionRequest)
 	v, err := s.prepared(q)
 	commit := q.State == protocol.TransactionCommit
 	switch {
+	case errors.Is(err, errCommitted):
+		return compareDecisions(cmp.Or(q.TransactionID, q.MsgID), true, commit)
 	case err != nil:
 		return err
 	case !s.State.isOpen(q.Position):
@@ -100,13 +105,23 @@ func (s *Service) isLate(v message.View) bool {
 	return ok && time.Since(time.UnixMilli(v.BornTime())) > max(own, least)
 }
 
+// errCommitted means that a prepared record is deleted, but its committed copy is not. That is
+// usual for a transaction that has moved.
+var errCommitted = errors.New("the transaction is committed")
+
 // prepared returns the record that a request names. The remarks begin like RocketMQ's.
 func (s *Service) prepared(q *protocol.EndTransactionRequest) (message.View, error) {
-	v, err := s.Log.Read(q.Position)
+	v, err := s.read(q.Position)
+	if q.Position < s.Log.Storage.Store().Positions().Min && errors.Is(err, store.ErrNoRecord) {
+		key := store.KeyQuery{Topic: q.Topic, Key: cmp.Or(q.TransactionID, q.MsgID)}
+		if committed, _ := s.wasCommitted(s.Log.Env.Tasks.Context(), key, q.Position); committed { // else it is not found
+			return nil, errCommitted
+		}
+	}
 	switch {
 	case err != nil && !errors.Is(err, store.ErrNoRecord):
 		return nil, s.Log.Storage.ReadError(err)
-	case err != nil || !statemark.Opens(v) || statemark.KindOf(v) != statemark.Transaction:
+	case err != nil || !statemark.Opens(v) || v.PreparedTransactionOffset() != 0:
 		return nil, protocol.Errorf(protocol.SystemError, "Find prepared transaction message failed: %s has none at position %d", s.Log.Env.Name, q.Position)
 	case string(property(v, message.PropProducerGroup)) != q.ProducerGroup:
 		return nil, protocol.Errorf(protocol.SystemError, "The producer group wrong: group %q did not prepare the message at position %d",
@@ -132,11 +147,16 @@ func identifies(q *protocol.EndTransactionRequest, v message.View) bool {
 
 // checkRepeated compares a decision with the one that closed v.
 func (s *Service) checkRepeated(ctx context.Context, v message.View, commit bool) error {
-	committed, err := s.wasCommitted(ctx, v)
-	id := truncate.Name(string(property(v, message.PropUniqKey)))
-	switch {
-	case err != nil:
+	key := store.KeyQuery{Topic: string(v.Topic()), Key: string(property(v, message.PropUniqKey)), From: time.UnixMilli(v.StoreTime())}
+	committed, err := s.wasCommitted(ctx, key, v.Position())
+	if err != nil {
 		return s.Log.Storage.ReadError(err)
+	}
+	return compareDecisions(key.Key, committed, commit)
+}
+
+func compareDecisions(id string, committed, commit bool) error {
+	switch id = truncate.Name(id); {
 	case committed == commit:
 		return nil
 	case committed:
@@ -146,17 +166,16 @@ func (s *Service) checkRepeated(ctx context.Context, v message.View, commit bool
 		"cannot commit transaction %q: it was rolled back or discarded, or its topic was deleted; send the message again", id)
 }
 
-// wasCommitted searches the key index for the committed copy of v, so that the table
-// need not keep closed entries. Retention deletes v before the copy.
-func (s *Service) wasCommitted(ctx context.Context, v message.View) (bool, error) {
-	q := store.KeyQuery{Topic: string(v.Topic()), Key: string(property(v, message.PropUniqKey)), From: time.UnixMilli(v.StoreTime())}
+// wasCommitted searches the key index for the committed copy of the transaction at a position, so
+// that the table need not keep closed entries. Retention deletes the prepared record before the copy.
+func (s *Service) wasCommitted(ctx context.Context, q store.KeyQuery, position int64) (bool, error) {
 	for {
 		found, err := s.Log.Storage.Store().QueryKey(ctx, q)
 		if len(found) == 0 {
 			return false, err
 		}
 		later := message.View(found[0])
-		if later.PreparedTransactionOffset() == statemark.Transaction.Closing(v.Position()) {
+		if later.PreparedTransactionOffset() == statemark.Transaction.Closing(position) {
 			return true, nil
 		}
 		if err != nil {

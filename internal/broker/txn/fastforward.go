@@ -50,7 +50,7 @@ func (s *Service) run(ctx context.Context) {
 // hasOverdue reports whether an open transaction would have been checked by a master without downtime.
 func (s *Service) hasOverdue() bool {
 	for e := range s.State.after(0) {
-		if v, err := s.Log.Read(e.Position); err == nil && time.Since(s.immuneUntil(e, v)) >= s.ScanInterval {
+		if v, err := s.read(e.Position); err == nil && time.Since(s.immuneUntil(e, v)) >= s.ScanInterval {
 			return true
 		}
 	}
@@ -90,7 +90,7 @@ func (s *Service) NextDue() (next time.Time) {
 	now := time.Now()
 	for e := range s.State.after(0) {
 		at := *s.nextScan.Load()
-		if v, err := s.Log.Read(e.Position); err == nil {
+		if v, err := s.read(e.Position); err == nil {
 			if end := s.immuneUntil(e, v); end.After(now) {
 				at = end
 			}
@@ -114,5 +114,5 @@ func (s *Service) immuneUntil(e logstate.Entry, v message.View) time.Time {
 			return time.Now().Add(-s.ScanInterval) // it was sent before that
 		}
 	}
-	return began.Add(immunity).Add(-time.Duration(s.Shift(e.Position)) * time.Millisecond)
+	return began.Add(immunity).Add(-time.Duration(s.shift(e.Position)) * time.Millisecond)
 }

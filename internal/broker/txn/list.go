@@ -28,7 +28,7 @@ func (s *Service) list(ctx context.Context, _ *node.Session, q *protocol.ListTra
 		if q.ProducerGroup != "" && e.Hash != hash {
 			continue
 		}
-		v, err := s.Log.Read(e.Position)
+		v, err := s.read(e.Position)
 		if err != nil {
 			return nil, s.Log.Storage.ReadError(err)
 		}
@@ -52,7 +52,7 @@ func (s *Service) HasOpen(ctx context.Context, matches func(message.View) bool) 
 		return false, err
 	}
 	for e := range s.State.after(0) {
-		if v, err := s.Log.Read(e.Position); err != nil || matches(v) {
+		if v, err := s.read(e.Position); err != nil || matches(v) {
 			return err == nil, s.Log.Storage.ReadError(err)
 		}
 	}

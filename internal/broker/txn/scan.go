@@ -86,7 +86,6 @@ type pass struct {
 	*Service
 	now         time.Time
 	clockBehind bool // store times do not show the age
-	discardUpTo int64
 	groups      map[string]*producers
 	leftAt      map[uint32]int64 // the next Service.resumeAt
 }
@@ -98,10 +97,9 @@ func (s *Service) scan(ctx context.Context, firstChecks bool) {
 	if s.AwaitResume(ctx) != nil || s.Log.CatchUp(ctx) != nil || s.Log.Replica.CheckLease(s.Log.Replica.Role()) != nil {
 		return
 	}
-	p := pass{s, time.Now(), s.Log.Storage.ClockIsBehind(), 0, make(map[string]*producers), make(map[uint32]int64)}
+	p := pass{s, time.Now(), s.Log.Storage.ClockIsBehind(), make(map[string]*producers), make(map[uint32]int64)}
 	if !firstChecks {
 		s.scans++
-		p.discardUpTo = s.State.discardUpTo.Swap(0)
 	}
 	last, before := s.Log.Storage.Written(), *s.checks.Load()
 	var after checkCounts
@@ -156,14 +154,12 @@ func (s *Service) inTurn(last int64) iter.Seq[logstate.Entry] {
 
 // visit handles a transaction that has been checked n times.
 func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, _ error) {
-	due := time.UnixMilli(e.Due - p.Shift(e.Position))
-	if due.After(p.now) && !p.clockBehind || p.leftAt[e.Hash] > 0 && n < p.MaxChecks.Get() && e.Position > p.discardUpTo {
+	due := time.UnixMilli(e.Due - p.shift(e.Position))
+	if due.After(p.now) && !p.clockBehind || p.leftAt[e.Hash] > 0 && n < p.MaxChecks.Get() {
 		return false, nil
 	}
-	v, err := p.Log.Read(e.Position)
-	if e.Position <= p.State.wantedUpTo.Load() && p.Log.Replica.IsLost(e.Position, err) {
-		return false, p.giveUp(ctx, e.Position, err)
-	} else if err != nil {
+	v, err := p.read(e.Position)
+	if err != nil {
 		return false, err
 	}
 	if p.immuneUntil(e, v).After(p.now) {
@@ -179,8 +175,6 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 	switch offline := len(group.peers) == 0; {
 	case n >= p.MaxChecks.Get():
 		return false, p.discard(ctx, v, "checks")
-	case e.Position <= p.discardUpTo && (offline || n > 0):
-		return false, p.discard(ctx, v, "space")
 	case offline && overdue:
 		return false, p.discard(ctx, v, "age")
 	case offline:
@@ -191,10 +185,7 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 	}
 	err = group.send(ctx, p.checkOf(v, n))
 	if errors.Is(err, protocol.ErrAccessDenied) { // for this topic, the group is offline
-		switch {
-		case e.Position <= p.discardUpTo:
-			return false, p.discard(ctx, v, "space")
-		case overdue:
+		if overdue {
 			return false, p.discard(ctx, v, "age")
 		}
 		return false, nil

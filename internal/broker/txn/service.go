@@ -39,7 +39,7 @@ type Config struct {
 // the table.
 type Service struct {
 	Config
-	locks  [61]slowlock.Mutex // by position; see logstate.Log
+	locks  [61]lock // by position; see logstate.Log
 	checks atomic.Pointer[checkCounts]
 	scans  int // since Start; owned by the scan
 	// resumeAt holds where the last scan left each producer group whose window was full, by
@@ -58,7 +58,7 @@ func New(mux node.Mux, cfg Config) *Service {
 	s := &Service{Config: cfg, advance: make(chan advanceRequest), joined: make(chan struct{}, 1)}
 	s.nextScan.Store(new(time.Time))
 	for i := range s.locks {
-		s.locks[i] = slowlock.New()
+		s.locks[i].Mutex = slowlock.New()
 	}
 	s.checks.Store(new(checkCounts))
 	node.Handle(mux, s.end, access.Typed(s.mayEnd), node.MasterOnly)
@@ -74,7 +74,6 @@ func (s *Service) Start(tasks *node.Tasks) {
 		return
 	}
 	s.scans, s.resumeAt = 0, nil
-	s.State.discardUpTo.Store(0)
 	s.Log.RestoreTopics(s.State.Topics())
 	next := time.Now().Add(s.ScanInterval)
 	s.nextScan.Store(&next)
@@ -92,9 +91,30 @@ func (s *Service) Freeze(context.Context) (thaw func(), err error) { return func
 // Stop implements replication.MasterService.
 func (s *Service) Stop() { s.checks.Store(new(checkCounts)) }
 
+// lock covers some transactions.
+type lock struct {
+	slowlock.Mutex
+	closed int64 // no record after this position has closed one of them
+}
+
+func (s *Service) lockOf(position int64) *lock {
+	return &s.locks[uint64(position)%uint64(len(s.locks))]
+}
+
+// wrote follows an append that may have closed a transaction of a lock.
+func (s *Service) wrote(l *lock) { l.closed = s.Log.Storage.Written() }
+
+// catchUp waits until the state shows which transactions of a lock are open.
+func (s *Service) catchUp(ctx context.Context, l *lock) error {
+	if s.Log.Storage.Store().Positions().Dispatched >= l.closed {
+		return s.Log.Err()
+	}
+	return s.Log.CatchUp(ctx)
+}
+
 // locked runs f with a transaction's lock held and the state up to date.
 func (s *Service) locked(ctx context.Context, position int64, f func() error) error {
-	lock := s.locks[uint64(position)%uint64(len(s.locks))]
+	lock := s.lockOf(position)
 	if err := lock.LockContext(ctx); err != nil {
 		return err
 	}
@@ -102,5 +122,6 @@ func (s *Service) locked(ctx context.Context, position int64, f func() error) er
 	if err := s.Log.CatchUp(ctx); err != nil {
 		return err
 	}
+	defer s.wrote(lock)
 	return f()
 }

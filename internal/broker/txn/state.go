@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"iter"
+	"maps"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -11,19 +12,17 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/store"
 )
 
 // State is the logstate.Machine of the transaction state table. An entry's Hash is that
 // of its producer group, and Due is the end of the message's own immunity.
 type State struct {
 	// NextIndex numbers prepared records as they are appended.
-	NextIndex   atomic.Int64
-	discardUpTo atomic.Int64 // the last position that a full disk needs freed; 0 = none
-	wantedUpTo  atomic.Int64 // the same for any deletion
+	NextIndex atomic.Int64
 
 	logstate.Guarded       // its Mu guards the rest
 	nextIndex        int64 // after the applied records
+	moved            moves
 }
 
 func property(v message.View, name string) []byte {
@@ -53,15 +52,26 @@ func (s *State) Apply(v message.View) {
 	defer s.Mu.Unlock()
 	if !statemark.Opens(v) {
 		s.Table.Close(statemark.Closes(v))
+		delete(s.moved, statemark.Closes(v))
 		s.Table.Compact()
 		return
 	}
-	e := logstate.Entry{Position: v.Position(), Due: v.StoreTime(), Hash: crc32.ChecksumIEEE(property(v, message.PropProducerGroup))}
+	stored, _ := firstStored(v)
+	e := logstate.Entry{Position: v.Position(), Due: stored, Hash: crc32.ChecksumIEEE(property(v, message.PropProducerGroup))}
 	if immunity, ok := ownImmunity(v); ok {
 		e.Due += immunity.Milliseconds()
 	}
-	s.Table.Add(e, v.Topic())
-	s.nextIndex = v.QueueOffset() + 1
+	if first := statemark.Closes(v); first == 0 {
+		s.Table.Add(e, v.Topic())
+		s.nextIndex = v.QueueOffset() + 1
+	} else {
+		if s.moved == nil {
+			s.moved = make(moves)
+		}
+		e.Position, s.moved[first] = first, v.Position()
+		s.Table.Put(e, v.Topic())
+		s.nextIndex = max(s.nextIndex, v.QueueOffset()+1)
+	}
 	if s.NextIndex.Load() < s.nextIndex { // a replayed or replicated record, so no append is running
 		s.NextIndex.Store(s.nextIndex)
 	}
@@ -72,6 +82,7 @@ func (s *State) DropTopic(topic string) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	s.Table.DropTopic(topic)
+	maps.DeleteFunc(s.moved, func(first, _ int64) bool { return !s.Table.IsOpen(first) })
 	s.Table.Compact()
 }
 
@@ -79,7 +90,7 @@ func (s *State) DropTopic(topic string) {
 func (s *State) Snapshot() []byte {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	return s.Table.Append(binary.BigEndian.AppendUint64(nil, uint64(s.nextIndex)))
+	return s.Table.Append(s.moved.append(binary.BigEndian.AppendUint64(nil, uint64(s.nextIndex))))
 }
 
 // Restore implements logstate.Machine.
@@ -90,16 +101,9 @@ func (s *State) Restore(snapshot []byte) (err error) {
 		s.nextIndex, snapshot = int64(binary.BigEndian.Uint64(snapshot)), snapshot[8:]
 	}
 	s.NextIndex.Store(s.nextIndex)
+	s.moved, snapshot = cutMoves(snapshot)
 	s.Table, err = logstate.ParseTable(snapshot)
 	return err
-}
-
-// Release implements logstate.Releaser. A transaction cannot move, because its producer
-// knows only its position. It is discarded for disk space, but not for age or size.
-func (s *State) Release(wanted store.Deletion) {
-	if s.wantedUpTo.Store(wanted.Last); wanted.Reason == store.DeletedForSpace {
-		s.discardUpTo.Store(wanted.Last)
-	}
 }
 
 func (s *State) isOpen(position int64) bool {

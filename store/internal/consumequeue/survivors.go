@@ -227,6 +227,18 @@ func (q *Queue) EachSurvivor(from, upTo int64, f func(Survivor)) int64 {
 	return max(from, p.End)
 }
 
+// Unswept returns the copies whose originals are still the readable ones, by offset.
+func (q *Queue) Unswept() []Survivor {
+	c := q.sparse.Load()
+	if c == nil {
+		return nil
+	}
+	q.Mu.Lock()
+	defer q.Mu.Unlock()
+	swept := c.below(q.sparseLocked().End)
+	return slices.Clone(c.List[len(swept):])
+}
+
 // SurvivorCount returns the number of survivors.
 func (q *Queue) SurvivorCount() int {
 	q.Mu.Lock()

@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+)
+
+// pins is the store's hook of that name: the waiting messages, and the state of POP.
+func (b *Broker) pins() iter.Seq2[int64, int64] {
+	return func(yield func(position, bytes int64) bool) {
+		delayed, dropped := b.delays.state.Positions()
+		for _, position := range slices.Concat(b.timerState.Positions(), b.transactions.State.Positions(), delayed) {
+			if !yield(position, 0) {
+				return
+			}
+		}
+		for _, position := range dropped {
+			if !yield(position, -1) {
+				return
+			}
+		}
+		for _, pin := range b.popState.Pins() {
+			if !yield(pin.Position, pin.Bytes) {
+				return
+			}
+		}
+	}
+}
+
+// movePins is the store's hook of that name. A copy after its topic's deletion would reopen a message.
+func (b *Broker) movePins(ctx context.Context, upTo int64) error {
+	var moveErr error
+	err := b.meta.BetweenDeletions(ctx, func() { moveErr = b.moveWaiting(ctx, upTo) })
+	return cmp.Or(err, moveErr)
+}
+
+func (b *Broker) moveWaiting(ctx context.Context, upTo int64) error {
+	if err := b.timers.Move(ctx, upTo); err != nil {
+		return err
+	}
+	if err := b.transactions.Move(ctx, upTo); err != nil {
+		return err
+	}
+	if delays := b.delays.current.Load(); delays != nil && b.delays.state.Oldest() <= upTo {
+		return delays.Move(ctx, upTo)
+	}
+	return nil
+}

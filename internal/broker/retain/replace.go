@@ -1,0 +1,124 @@
+package retain
+
+import (
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// An outcome, such as a retry or a dead letter, is a copy. If it releases its message, it takes no
+// space for long, so a full broker accepts it from the share of deliveries. See docs/internals/space.md.
+
+const (
+	// readersAge is how long Replace uses a list of the readers.
+	readersAge = 200 * time.Millisecond
+	// maxRelease is how long Replace waits for the consumer to finish the last replaced message.
+	maxRelease = time.Minute
+)
+
+// replacements lets one outcome at a time replace its message.
+type replacements struct {
+	refusedAt atomic.Pointer[time.Time] // when an outcome last found its share used up
+
+	mu       sync.Mutex // guards the rest; taken before the locks of Policy.readers
+	readers  map[store.QueueID][]reader
+	listedAt time.Time
+	last     *replacement // nil once its message is released
+}
+
+type replacement struct {
+	reader
+	at time.Time
+}
+
+// Replace returns the purpose of a group's outcome that releases the message at a position. The caller
+// stores the outcome, and calls undo if that fails. undo is nil if the outcome would not release
+// the message, or if another such outcome is unfinished.
+func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo func()) {
+	v, err := p.Storage.Store().Record(position)
+	if err != nil {
+		return store.ForOutcome, nil
+	}
+	r := &p.replacements
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refusedAt.Store(new(time.Now()))
+	isResend := message.IsDLQTopic(string(message.View(v).Topic())) // it follows the deletion of the last one at once
+	if isResend || time.Since(r.listedAt) >= readersAge {
+		r.readers, r.listedAt = make(map[store.QueueID][]reader), time.Now()
+		for one := range p.readers() {
+			r.readers[one.queue] = append(r.readers[one.queue], one)
+		}
+	}
+	if r.last != nil && r.awaitsRelease(*r.last) {
+		return store.ForOutcome, nil
+	}
+	own, ok := r.onlyReader(group, v, p.Storage.Store())
+	if !ok {
+		return store.ForOutcome, nil
+	}
+	started := &replacement{own, time.Now()}
+	r.last = started
+	purpose := store.ForReplacement
+	if isResend || message.IsRetryTopic(own.queue.Topic) { // it has the properties of an outcome already
+		purpose = store.ForDelivery
+	}
+	return purpose, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.last == started {
+			r.last = nil
+		}
+	}
+}
+
+// outcomesWait reports whether consumers are repeating outcomes for lack of space.
+func (r *replacements) outcomesWait() bool {
+	const repeatedWithin = 10 * time.Second
+	at := r.refusedAt.Load()
+	return at != nil && time.Since(*at) < repeatedWithin
+}
+
+func (r *replacements) awaitsRelease(last replacement) bool {
+	for _, now := range r.readers[last.queue] {
+		if now.group == last.group && now.next == last.next {
+			return time.Since(last.at) < maxRelease
+		}
+	}
+	return false
+}
+
+// onlyReader returns the group's reader for which v is the first unfinished message, unless another group keeps v.
+func (r *replacements) onlyReader(group string, v message.View, st *store.Store) (own reader, ok bool) {
+	for queue, offset := range placesOf(v) {
+		for _, one := range r.readers[queue] {
+			switch first := max(one.next, st.MinOffset(queue.Topic, queue.ID)); {
+			case one.expired || first > offset:
+			case one.group != group:
+				return reader{}, false
+			case first == offset:
+				own, ok = one, true
+			}
+		}
+	}
+	return own, ok
+}
+
+// placesOf returns the offsets of a stored message, by queue.
+func placesOf(v message.View) map[store.QueueID]int64 {
+	places := map[store.QueueID]int64{{Topic: string(v.Topic()), ID: int(v.QueueID())}: v.QueueOffset()}
+	if v.SysFlag()&message.FlagLightQueues == 0 {
+		return places
+	}
+	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+	for name := range strings.SplitSeq(string(names), ",") {
+		if offset, ok := v.LightOffset(name); ok {
+			places[store.QueueID{Topic: name}] = offset
+		}
+	}
+	return places
+}

@@ -1,0 +1,156 @@
+package store
+
+import (
+	"bytes"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
+)
+
+// What records take of a limit, now and later, in bytes. Admission and the survey both use these costs.
+
+const (
+	// entryBytes is the length and checksum of a log entry.
+	entryBytes = 8
+	// indexedBytes is a record's entry in a consume queue, and those of two keys in the index.
+	indexedBytes = consumequeue.UnitSize + 2*keyBytes
+	// keyBytes is an entry of the key index.
+	keyBytes = 12
+	// fileOverhead is the directory of a log file, and the rest of its last block.
+	fileOverhead = 2 * vfs.BlockSize
+	// survivorBytes is the entry of a copy in the checkpoint, and in the file that replaces that.
+	survivorBytes = 2 * consumequeue.SurvivorSize
+	// firstCopyBytes is what its first copy adds to a record.
+	firstCopyBytes = copyFixed + survivorBytes
+	// waitingBytes is what a pinned record gains in properties when it is moved or delivered.
+	waitingBytes = 64
+	// waitingStateBytes is the entry of a pinned record in its owner's snapshot, and in the file that replaces that.
+	waitingStateBytes = 2 * 42
+	// A consumer of a light queue adds its name and offset to this many of the owner's files.
+	offsetFiles = 4
+	offsetBytes = 32
+)
+
+// cost is the space that a batch needs.
+type cost struct {
+	bytes   int64 // when it is written
+	later   int64 // in addition, while it is kept
+	largest int64 // of its records; 0 if they are not kept
+}
+
+// costOf returns the cost of a batch. The later cost of a delivery was admitted with its message.
+func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
+	for i := range b.records {
+		r := &b.records[i]
+		size := int64(r.size)
+		k.bytes += c.storedBytes(size)
+		if !r.silent {
+			k.bytes += indexedBytes
+		}
+		if p == ForMessage {
+			k.bytes += int64(max(r.keys-2, 0)) * keyBytes
+		}
+		if p > ForOutcome {
+			continue
+		}
+		waits := r.state && r.silent || b.topic == message.ScheduleTopic
+		switch record := message.View(b.buf[r.at : r.at+r.size]); {
+		case waits:
+			k.later += waitingBytes + c.waitingCost(record)
+		case !c.keeps():
+			continue
+		case r.light > 0:
+			k.later += c.keptCost(record)
+		default:
+			k.later += firstCopyBytes
+		}
+		k.largest = max(k.largest, size)
+	}
+	return k
+}
+
+// keeps reports whether Config.Rules may hold any new record.
+func (c *Config) keeps() bool { return c.ReplicateInReserve }
+
+// footprint is the space of some log entries.
+type footprint struct {
+	entries  int64 // in their files
+	overhead int64 // their part of the files' overhead
+}
+
+func (f footprint) total() int64 { return f.entries + f.overhead }
+
+func (f *footprint) add(other footprint) {
+	f.entries += other.entries
+	f.overhead += other.overhead
+}
+
+// footprintOf returns that of a record. Its overhead is that in a file of equal records.
+func (c *Config) footprintOf(size int64) footprint {
+	size += entryBytes
+	perFile := (c.FileSize + size - 1) / size
+	return footprint{entries: size, overhead: fileOverhead / perFile}
+}
+
+func (c *Config) storedBytes(size int64) int64 { return c.footprintOf(size).total() }
+
+// keptCost returns the later cost of a message in its queues. They share the record until it is
+// moved, which gives each light queue a copy.
+func (c *Config) keptCost(record message.View) int64 {
+	total := int64(firstCopyBytes)
+	for name := range bytes.SplitSeq(lightQueuesOf(record), []byte{','}) {
+		if len(name) > 0 {
+			total += c.storedBytes(int64(len(record)+copyFixed+lightOffsetsRoom(1))) + survivorBytes
+			total += c.sweepOf(len(name)).total() + queueBytes(len(name), 1) + consumerBytes(len(name))
+		}
+	}
+	return total
+}
+
+// waitingCost returns the later cost of a message that has yet to enter its queues.
+func (c *Config) waitingCost(record message.View) int64 {
+	keys, _ := message.PropertyBytes(record.Properties(), message.PropKeys)
+	return waitingStateBytes + indexedBytes + int64(bytes.Count(keys, []byte{' '}))*keyBytes + c.keptCost(record)
+}
+
+// lightQueuesOf returns the light queues that a message has entered or will enter, separated by commas.
+func lightQueuesOf(record message.View) []byte {
+	if message.HoldsCopies(destinationOf(record)) {
+		return nil
+	}
+	names, _ := message.PropertyBytes(record.Properties(), message.PropInnerMultiDispatch)
+	return names
+}
+
+// destinationOf returns the topic in which a message is delivered.
+func destinationOf(record message.View) string {
+	topic := record.Topic()
+	if string(topic) == message.ScheduleTopic {
+		topic, _ = message.PropertyBytes(record.Properties(), message.PropRealTopic)
+	}
+	return string(topic)
+}
+
+func isOutcomeTopic(topic string) bool {
+	return message.IsRetryTopic(topic) || message.IsDLQTopic(topic)
+}
+
+func (c *Config) sweepOf(topicLength int) footprint {
+	return c.footprintOf(int64(sweepFixed + topicLength))
+}
+
+// queueBytes returns the size of a queue in the checkpoint, without its copies.
+func queueBytes(topicLength int, records int64) int64 {
+	const fixed = 80
+	return fixed + int64(topicLength) + min(records, consumequeue.BlockUnits)*consumequeue.UnitSize
+}
+
+// consumerBytes returns what the first consumer of a light queue adds to the owner's files.
+func consumerBytes(nameLength int) int64 { return offsetFiles * int64(nameLength+offsetBytes) }
+
+// stepBytes returns the cost of a step of the cleaner, for a file that is yet to be written. Its
+// last batch may overfill it.
+func (c *Config) stepBytes(live, lastBatch int64) int64 {
+	return min(live, c.FileSize+c.writeBytes()) + lastBatch + fileOverhead
+}

@@ -1,0 +1,234 @@
+package store
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+)
+
+// The disk guard turns each measurement into a state of the ledger, and into work for retention and the cleaner.
+
+// maxLargestRecord is the size up to which isFar allows for large records.
+const maxLargestRecord = 64 << 20
+
+// apply applies a measurement that has seen the records up to a position.
+func (g *diskGuard) apply(state *spaceState, seen int64) {
+	d := g.ledger.demands(0)
+	near := slices.ContainsFunc(state.limits, func(l limit) bool { return !g.isFar(l, d) })
+	g.near.Store(near)
+	if near && g.count != nil {
+		if s, err := g.count(); err == nil {
+			d = g.ledger.demands(s.fanOut)
+			g.plan(state, s, d)
+		} else { // retention reports the error, and cannot delete anything
+			state.load = g.ledger.state().load
+			state.load.gain = 0
+		}
+	}
+	state.floors = floorsOf(state, d)
+	g.fresh = state
+	g.ledger.publish(state, seen)
+	g.verdict = &verdict{full: g.noteTightest(state, d)}
+	if g.health.full.Load() != nil {
+		g.setFull(g.verdict.full)
+	}
+}
+
+// isFar reports whether a limit has the wanted space even if the whole log is live, which saves the survey.
+func (g *diskGuard) isFar(l limit, d demands) bool {
+	size, records := g.log.Size(), g.log.Written()-g.log.First()+1
+	largest := min(size, maxLargestRecord)
+	worst := load{live: size, debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), step: largest, largest: largest}
+	if g.queues.Light() > 0 || d.fanOut > 0 {
+		worst.debt += max(d.fanOut, 1) * (size + size/4 + 2*worst.debt)
+	}
+	return l.free >= max(l.wanted+worst.debt, l.needed(worst)+d.refused+l.min/4)
+}
+
+func floorsOf(state *spaceState, d demands) (list []floors) {
+	for _, l := range state.limits {
+		ld := state.load
+		// The bytes of the cleaner's step count as free, and so they are no gain as well.
+		borrowed := min(d.borrowed, ld.gain)
+		l.free += borrowed
+		ld.gain -= borrowed
+		list = append(list, l.floors(ld))
+	}
+	return list
+}
+
+// plan sets the load and the plan of a state.
+func (g *diskGuard) plan(state *spaceState, s *survey, d demands) {
+	reach := s.reach(state.usable)
+	dirWantsSpace := slices.ContainsFunc(state.limits, func(l limit) bool { return l.ofDir && l.free < l.wanted })
+	if g.unfreed.isPaused(time.Now()) && !dirWantsSpace { // copies would only take more of the disk
+		reach = 0
+	}
+	state.load = s.load(g.cfg, reach)
+	ld, plan := state.load, cleaningPlan{budget: maxCarryStep}
+	for i, f := range floorsOf(state, d) {
+		l := state.limits[i]
+		spare := l.free - l.reserved(ld)
+		plan.budget = min(plan.budget, max(l.shares(ld).cleaning-l.unit()/2, spare/2))
+		helpsRefused := spare < d.refused && spare+ld.gain >= d.refused
+		if l.free < l.needed(ld) || helpsRefused {
+			plan.least = min(cmp.Or(plan.least, f.gain), f.gain)
+		}
+	}
+	plan.files = plan.stretch(s, reach)
+	if plan.files == 0 && plan.least > 0 && g.cfg.keeps() && s.files[len(s.files)-1].Base <= g.log.Written() {
+		plan.rolls = s.stretchToGain(plan.least, reach) > 0
+	}
+	state.plan = plan
+}
+
+// stretch returns how many files are worth cleaning for space. While appends wait, any that gain
+// p.least are. Otherwise an eighth of them must be garbage, which limits the copying.
+func (p cleaningPlan) stretch(s *survey, reach int) int {
+	reach = min(reach, len(s.files)-1)
+	if n := s.stretchWithin(7, reach); n > 0 || p.least == 0 {
+		return n
+	}
+	return s.stretchToGain(p.least, reach)
+}
+
+// verdict is the result of a measurement.
+type verdict struct {
+	full *DiskFullError // nil if there is space
+}
+
+// conclude ends a measurement once retention has acted on it. A store is not full while deleting helps.
+func (g *diskGuard) conclude(deleted bool) {
+	v := g.verdict
+	if v == nil {
+		return
+	}
+	g.verdict = nil
+	if deleted && (v.full != nil || len(g.measuring) > 0) {
+		g.signals.wakeJanitor()
+		return
+	}
+	g.setFull(v.full)
+	for _, done := range g.measuring {
+		close(done)
+	}
+	g.measuring = nil
+	if g.awaited.Load() != nil {
+		g.signals.wakeJanitor()
+	}
+}
+
+// noteTightest returns why new messages are refused, or nil.
+func (g *diskGuard) noteTightest(state *spaceState, d demands) (full *DiskFullError) {
+	if len(state.limits) == 0 {
+		g.free.Store(0)
+		g.tight.Store(false)
+	} else {
+		ld := state.load
+		l := slices.MinFunc(state.limits, func(a, b limit) int {
+			return cmp.Compare(float64(a.free)/float64(a.needed(ld)), float64(b.free)/float64(b.needed(ld)))
+		})
+		g.tightest = l
+		g.free.Store(max(l.free, 1))
+		g.min.Store(l.min)
+		g.tight.Store(l.free < l.needed(ld)+max(l.min/2, d.refused))
+		if l.free+d.borrowed < l.needed(ld) {
+			full = g.ledger.refusalOf(l, l.free, l.needed(ld), state.used)
+		}
+	}
+	return full
+}
+
+// setFull refuses or resumes new messages.
+func (g *diskGuard) setFull(full *DiskFullError) {
+	if before := g.health.full.Swap(full); (before == nil) == (full == nil) {
+		if full != nil {
+			g.health.refusalChanged() // for its figures
+		}
+		return
+	}
+	g.health.refusalChanged()
+	if full != nil {
+		g.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed", "dir", g.cfg.Dir, "free", full.Free, "min", full.Min)
+	} else {
+		g.cfg.Logger.Info("store: enough disk space is free; appends resume", "dir", g.cfg.Dir, "free", g.free.Load())
+	}
+	if g.cfg.Full != nil && (full != nil || g.health.err() == nil) {
+		g.cfg.Full(full)
+	}
+}
+
+// excessForSpace returns how many of the deletable bytes to delete for the last measurement.
+func (g *diskGuard) excessForSpace(deletable int64) (bytes int64) {
+	state := g.fresh
+	if state == nil {
+		return 0
+	}
+	g.fresh, g.deletesForDisk = nil, false
+	for _, l := range state.limits {
+		var refused int64
+		if extra := g.ledger.demands(0).refused; extra > 0 {
+			refused = l.reserved(state.load) + extra
+		}
+		excess, short := l.excess(state.load, refused, deletable)
+		refusing := l.free < l.needed(state.load)
+		if excess == 0 && refusing && g.cfg.keeps() { // no held record is lost, and deliveries need the space
+			excess = deletable
+		}
+		if !l.ofDir {
+			g.warnShort(l, short)
+			excess = g.unfreed.allow(excess, refusing, time.Now())
+			g.deletesForDisk = excess > 0
+		}
+		bytes = max(bytes, excess)
+	}
+	return bytes
+}
+
+func (g *diskGuard) warnShort(l limit, short bool) {
+	if short && !g.warnedShort {
+		g.cfg.Logger.Warn("store: disk space is low, and deleting all old commit-log files would not free enough", "dir", g.cfg.Dir,
+			"free", l.free, "wanted", l.wanted, "log", g.log.Size())
+	}
+	g.warnedShort = short
+}
+
+// noteDeleted follows the deletion of log files of some size.
+func (g *diskGuard) noteDeleted(bytes int64) {
+	g.ledger.endStep()
+	if g.deletesForDisk {
+		g.unfreed.deleted(bytes, time.Now())
+	}
+}
+
+// noteCapacity checks that deletions have freed the disk.
+func (g *diskGuard) noteCapacity(capacity int64) {
+	if g.unfreed.measured(capacity, time.Now()) {
+		g.cfg.Logger.Warn("store: deleting commit-log files has freed no disk space, so no more are deleted for space; "+
+			"remove the snapshots or hard links that keep them", "dir", g.cfg.Dir, "deleted", g.unfreed.bytes)
+	}
+}
+
+// usableBytes returns what the cleaner may write to a disk with some free bytes.
+func (g *diskGuard) usableBytes(free int64) int64 {
+	if free < reserveWork {
+		free += max(g.reserve.Lent(), reserveWork) // Store.Carry borrows the reserve
+	}
+	return free - 2*fileOverhead
+}
+
+// fits reports whether the disk has room for a write that frees space.
+func (g *diskGuard) fits(bytes int64) bool {
+	free := cmp.Or(g.diskFree.Load(), math.MaxInt64/2)
+	return free+g.reserve.Lent() >= min(fitFloor(bytes), max(bytes, g.cfg.MinFreeBytes/2))
+}
+
+// allowsReplication reports whether a full store takes its master's records. The master has admitted them, and frees them.
+func (g *diskGuard) allowsReplication() bool {
+	least := g.min.Load()
+	if g.cfg.ReplicateInReserve {
+		least /= 4
+	}
+	return g.free.Load() >= least
+}

@@ -1,0 +1,282 @@
+package store
+
+import (
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
+)
+
+// ledger admits appends. A measurement comes too late for a fast writer, so it also counts each
+// append until a measurement has seen it.
+type ledger struct {
+	base
+	reserve *vfs.Reserve
+
+	mu struct { // taken after appender.mu, and before the lock of reserve
+		sync.Mutex
+		state    *spaceState
+		unseen   []admitted // oldest first; the last one grows
+		borrowed int64      // by the cleaner's step, whose files are not deleted yet
+		credit   int64      // what the step in progress may still borrow
+		fanOut   int64      // the most light queues of a record
+		refusal  refusal
+	}
+}
+
+// spaceState is a measurement of all limits. It is immutable.
+type spaceState struct {
+	limits []limit
+	floors []floors // by limit
+	load   load
+	used   int64 // the size of the directory, with Config.MaxBytes
+	usable int64 // see diskGuard.usableBytes
+	plan   cleaningPlan
+}
+
+// cleaningPlan is what the cleaner should do for space.
+type cleaningPlan struct {
+	files  int   // worth cleaning, from the start of the log; 0 = none
+	least  int64 // the least gain that is worth copying the whole log; 0 while no append waits
+	budget int64 // of one step
+	rolls  bool  // only the last file is worth it
+}
+
+// admitted sums up the appends between two measurements.
+type admitted struct {
+	cost
+	largestBatch int64
+	end          int64 // position of the last
+}
+
+// refusal is the last message that was refused although the store was not full.
+type refusal struct {
+	extra int64 // the free space that it needs beyond limit.reserved
+	at    int64 // Unix milliseconds
+}
+
+const (
+	// maxUnseen limits the periods that the ledger tells apart while their records are not dispatched.
+	maxUnseen = 4
+	// refusalMillis is how long the store frees space for a refused message.
+	refusalMillis = 10_000
+)
+
+// admit counts a batch that ends at a position, or refuses it.
+func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
+	p := opt.purpose()
+	k := l.cfg.costOf(b, p)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.state == nil {
+		return nil
+	}
+	if err := l.checkLocked(k, p, opt.Serves); err != nil {
+		return err
+	}
+	last := &l.mu.unseen[len(l.mu.unseen)-1]
+	last.add(admitted{cost: k, largestBatch: k.keptBytes(), end: end})
+	l.mu.fanOut = max(l.mu.fanOut, int64(len(b.light)/len(b.records)))
+	if p == ForCleaning {
+		borrowed := min(k.bytes, l.mu.credit)
+		l.mu.credit -= borrowed
+		l.mu.borrowed += borrowed
+	}
+	return nil
+}
+
+func (k cost) keptBytes() int64 {
+	if k.largest == 0 {
+		return 0
+	}
+	return k.bytes
+}
+
+func (a *admitted) add(other admitted) {
+	a.bytes += other.bytes
+	a.later += other.later
+	a.largest = max(a.largest, other.largest)
+	a.largestBatch = max(a.largestBatch, other.largestBatch)
+	a.end = max(a.end, other.end)
+}
+
+func (l *ledger) unseenLocked() (sum admitted) {
+	for _, a := range l.mu.unseen {
+		sum.add(a)
+	}
+	return sum
+}
+
+func (l *ledger) hasUnseen() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.unseenLocked().bytes > 0
+}
+
+func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
+	state, unseen := l.mu.state, l.unseenLocked()
+	for i, lim := range state.limits {
+		free := lim.free - unseen.bytes
+		var floor int64
+		switch {
+		case p == ForMessage:
+			free += l.mu.borrowed
+			floor = l.messageFloor(lim, unseen, k)
+		case p == ForCleaning && lim.ofDir:
+			continue
+		case p == ForCleaning || l.mayUseLastBytes(state.floors[i], p, serves):
+			free += l.reserve.Lent()
+			floor = fitFloor(k.bytes)
+		default:
+			free += l.mu.borrowed
+			floor = max(state.floors[i].of(p)+unseen.later+k.later+k.bytes, lim.least(k.bytes+l.mu.borrowed))
+		}
+		if free >= floor {
+			continue
+		}
+		if p == ForMessage && k.bytes > lim.unit()/4 {
+			l.mu.refusal = refusal{extra: floor - lim.reserved(state.load) - unseen.later, at: nowMillis()}
+		}
+		if p != ForMessage {
+			floor = lim.needed(state.load)
+		}
+		full := l.refusalOf(lim, free, floor, state.used)
+		full.Oversized = p == ForMessage && l.isOversized(lim, k)
+		return full
+	}
+	return nil
+}
+
+// isOversized reports whether a message would not even fit into an empty directory.
+func (l *ledger) isOversized(lim limit, k cost) bool {
+	const emptyDir = 2 * reserveWork
+	size := l.cfg.MaxBytes
+	if !lim.ofDir {
+		size = lim.free + l.log.Size() + emptyDir
+	}
+	alone := load{live: k.keptBytes(), debt: k.later, step: l.cfg.stepBytes(0, k.keptBytes()), largest: k.largest, waiting: true}
+	isLarge := k.bytes+k.later > lim.unit() // otherwise another program has the space
+	return isLarge && emptyDir+k.bytes+max(lim.reserved(alone), lim.min-lim.min/4) > size
+}
+
+// least returns the free space that a write needs whatever its share: a disk cannot be exceeded.
+func (l limit) least(bytes int64) int64 {
+	if l.ofDir {
+		return math.MinInt64
+	}
+	return fitFloor(bytes)
+}
+
+// fitFloor returns the free space of a disk that a write needs, with room for a new file.
+func fitFloor(bytes int64) int64 { return bytes + min(3*bytes, 2*fileOverhead) }
+
+// messageFloor returns the free space that a new message needs: its whole cost, and the shares
+// that result from it. The message that crosses the minimum lets a measurement see that.
+func (l *ledger) messageFloor(lim limit, unseen admitted, k cost) int64 {
+	ld := l.mu.state.load
+	unseen.add(admitted{cost: k, largestBatch: k.keptBytes()})
+	if unseen.largest > 0 {
+		ld.step = max(ld.step, l.cfg.stepBytes(ld.live+unseen.bytes-k.bytes, unseen.largestBatch))
+		ld.live += unseen.bytes
+		ld.waiting = ld.waiting || !lim.keeps // it keeps no other records
+		ld.debt += unseen.later
+		ld.largest = max(ld.largest, unseen.largest)
+	}
+	return k.bytes + max(lim.reserved(ld), lim.min-lim.min/4)
+}
+
+// mayUseLastBytes reports whether only consuming the oldest files can free the disk, and an append serves that.
+func (l *ledger) mayUseLastBytes(f floors, p Purpose, serves int64) bool {
+	if !f.deficit || l.mu.state.plan.files > 0 || p < ForDelivery || serves == 0 {
+		return false
+	}
+	files := l.log.Files()
+	return serves < files[0].Base || l.log.BytesUpTo(files, serves)-files[0].Header.Bytes <= 2*l.cfg.FileSize
+}
+
+func (l *ledger) refusalOf(lim limit, free, needed, used int64) *DiskFullError {
+	full := &DiskFullError{Dir: l.cfg.Dir, Free: max(free, 0), Min: max(needed, 0)}
+	if lim.ofDir {
+		full.Max, full.Used = l.cfg.MaxBytes, used
+	}
+	return full
+}
+
+// beginMeasurement ends a period of appends. The measurement sees all that are dispatched now.
+func (l *ledger) beginMeasurement(next int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range l.mu.unseen { // a repair or a truncation has released the later positions
+		l.mu.unseen[i].end = min(l.mu.unseen[i].end, next-1)
+	}
+	if len(l.mu.unseen) < maxUnseen {
+		l.mu.unseen = append(l.mu.unseen, admitted{})
+	}
+}
+
+// publish replaces the state by one that has seen the records up to a position.
+func (l *ledger) publish(state *spaceState, seen int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.state = state
+	l.mu.unseen = slices.DeleteFunc(l.mu.unseen, func(a admitted) bool { return a.end <= seen })
+	if len(l.mu.unseen) == 0 {
+		l.mu.unseen = append(l.mu.unseen, admitted{})
+	}
+}
+
+// state returns the last measurement. It has no limits before the first.
+func (l *ledger) state() *spaceState {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.state == nil {
+		return &spaceState{usable: math.MaxInt64}
+	}
+	return l.mu.state
+}
+
+// beginStep lets the cleaner borrow bytes, which do not count against other appends: the floors include them.
+func (l *ledger) beginStep(credit int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.credit = max(credit-l.mu.borrowed, 0)
+}
+
+// endStep follows the deletion of files.
+func (l *ledger) endStep() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.credit, l.mu.borrowed = 0, 0
+}
+
+// demands is what appends have told the ledger since earlier measurements.
+type demands struct {
+	borrowed, fanOut int64
+	refused          int64 // refusal.extra, or 0
+}
+
+func (l *ledger) demands(fanOut int64) demands {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.fanOut = max(l.mu.fanOut, fanOut)
+	d := demands{borrowed: l.mu.borrowed, fanOut: l.mu.fanOut}
+	if nowMillis()-l.mu.refusal.at <= refusalMillis {
+		d.refused = l.mu.refusal.extra
+	}
+	return d
+}
+
+// room returns Usage.RoomBytes.
+func (l *ledger) room() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.state == nil || len(l.mu.state.limits) == 0 {
+		return -1
+	}
+	room, unseen := int64(math.MaxInt64), l.unseenLocked()
+	for _, lim := range l.mu.state.limits {
+		room = min(room, lim.free+l.mu.borrowed-unseen.bytes-lim.needed(l.mu.state.load))
+	}
+	return max(room, 0)
+}

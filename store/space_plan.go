@@ -1,0 +1,90 @@
+package store
+
+import "slices"
+
+// The cleaner works from the start of the log: it copies the live records of the first files, which are then
+// deleted. The functions here derive from a survey what that needs and gains.
+
+// growth returns by how much the log has grown once the cleaner has passed n files, for each n from 0. It leaves
+// out the overhead of files, which is an estimate: an error there would look like garbage after every pass.
+func (s *survey) growth() []int64 {
+	growth := make([]int64, len(s.files)+1)
+	for i, f := range s.files {
+		growth[i+1] = growth[i] + s.loads[i].copies.entries - f.Bytes()
+	}
+	return growth
+}
+
+// reach returns how many files the cleaner can pass with the usable bytes of the disk.
+func (s *survey) reach(usable int64) int {
+	growth := s.growth()
+	for i, file := range s.loads {
+		if file.copies.entries > 0 && growth[i]+file.copies.total() > usable {
+			return i
+		}
+	}
+	return len(s.files)
+}
+
+// load returns what the live records need if the cleaner can pass reach files.
+func (s *survey) load(cfg *Config, reach int) load {
+	growth := s.growth()
+	peak := slices.Max(growth)
+	ld := load{debt: peak + s.owed, largest: s.largest, gain: peak - slices.Max(growth[reach:]), outcomes: s.outcomes, waiting: s.waiting}
+	var newFiles int64
+	for i, file := range s.loads {
+		size := s.files[i].Bytes()
+		ld.live += file.copies.total()
+		ld.consumed += file.consumed
+		ld.step = max(ld.step, min(file.copies.total(), size+fileOverhead))
+		newFiles += file.copies.overhead - fileOverhead*min(file.copies.entries, size)/max(size, 1)
+	}
+	ld.debt += max(newFiles, 0)
+	if ld.live > 0 {
+		ld.step = max(ld.step, min(cfg.stepBytes(ld.live, ld.largest), ld.live+fileOverhead))
+	}
+	return ld
+}
+
+// stretchToGain returns the number of files, at most reach, whose cleaning gains the most. It
+// returns 0 if that is less than least. Paying debt that later garbage makes up for is a gain too.
+func (s *survey) stretchToGain(least int64, reach int) (stretch int) {
+	growth := s.growth()
+	peak := slices.Max(growth)
+	laterPeak := slices.Max(growth[reach:])
+	for n := reach; n > 0; n-- {
+		laterPeak = max(laterPeak, growth[n])
+		if gain := max(peak-laterPeak, -growth[n]); gain >= least {
+			least, stretch = gain, n
+		}
+	}
+	return stretch
+}
+
+// stretchWithin returns the number of files, at most reach, whose cleaning gains the most while
+// their live records take at most some eighths of them. It returns 0 if there is no such stretch.
+func (s *survey) stretchWithin(eighths int64, reach int) (stretch int) {
+	var size, copies, best int64
+	for i, f := range s.files[:reach] {
+		size += f.Bytes()
+		copies += s.loads[i].copies.entries
+		if gain := size - copies; 8*copies <= eighths*size && gain > best {
+			best, stretch = gain, i+1
+		}
+	}
+	return stretch
+}
+
+// step returns how many of the first n files the cleaner empties at once, and their load. That is
+// one file, and further ones within a budget of bytes.
+func (s *survey) step(n int, budget int64) (files int, sum fileLoad) {
+	for _, file := range s.loads[:n] {
+		if sum.copies.entries > 0 && sum.copies.total()+file.copies.total() > budget {
+			break
+		}
+		files++
+		sum.copies.add(file.copies)
+		sum.originals += file.originals
+	}
+	return files, sum
+}

@@ -1,0 +1,198 @@
+package store
+
+import "math"
+
+// The rule for space, as pure functions. docs/internals/space.md has the invariant and the reason why it guarantees
+// progress. Of the free space under a limit, the debt of the live records is set aside. The rest is divided into
+// shares, and an append may use its own share and those above it:
+//
+//	debt | cleaning | receipts | deliveries | outcomes | messages
+
+// Purpose is the reason for an append. It decides how much free space the append must leave.
+type Purpose int
+
+// Purposes, in the order in which a filling store refuses them.
+const (
+	// ForMessage is a new message. It must leave Config.MinFreeBytes, and the room that it takes to
+	// deliver and move the records that Config.Rules and Config.Pins keep, itself included.
+	ForMessage Purpose = iota
+	// ForOutcome is a copy of a kept record that may be kept as well, such as a retry.
+	ForOutcome
+	// ForReplacement is such a copy, or a tombstone, that releases a record. It may be the larger
+	// one, so it has the room of ForDelivery, but only while that is complete.
+	ForReplacement
+	// ForDelivery is a record that takes the place of a kept one, or that is not kept itself.
+	ForDelivery
+	// ForReceipt is a small record that ends or extends a delivery.
+	ForReceipt
+	// ForCleaning is a record without which no space could be freed. It is accepted while the disk
+	// has room for it at all, also above Config.MaxBytes.
+	ForCleaning
+)
+
+const (
+	// trimFactor is the multiple of MinFreeBytes below which old files are deleted.
+	trimFactor = 4
+	// headroomShare is the part of a small limit that sends leave free.
+	headroomShare = 6
+	// A unit is this part of a limit's minimum, and at least minUnit bytes in a store that keeps records.
+	unitsPerMinimum = 8
+	minUnit         = 32 << 10
+	// copySlack is what a copy may take beyond the largest record: properties, a new file, or a batch of small records.
+	copySlack = 48 << 10
+	// starvedShare is the part of the shares below which a disk cannot be cleaned.
+	starvedShare = 16
+)
+
+// load is what the live records need of a limit, in bytes.
+type load struct {
+	live     int64 // their copies
+	debt     int64 // the most by which the directory grows while they are moved and delivered
+	step     int64 // the copies out of one log file, without what debt includes
+	largest  int64 // the largest of them
+	gain     int64 // by how much cleaning can raise the free space less the debt
+	outcomes int64 // the retries and dead letters among them
+	// consumed is the debt that an offset reset can add. Deleting the consumed records ends it.
+	consumed int64
+	waiting  bool // some of the live records have yet to enter their queues
+}
+
+// limit is a measurement of the disk or of Config.MaxBytes, in bytes.
+type limit struct {
+	free   int64 // negative above Config.MaxBytes
+	min    int64 // ForMessage always leaves this much
+	wanted int64 // old files are deleted until this much is free besides the debt
+	ofDir  bool  // the limit is Config.MaxBytes
+	keeps  bool  // see Config.keeps
+}
+
+// unit is the least gain for which the cleaner copies the whole log. Each share exceeds the
+// largest record by a unit, so an append either fits or has a cleaner that works for it.
+func (l limit) unit() int64 {
+	if l.keeps {
+		return max(l.min/unitsPerMinimum, minUnit)
+	}
+	return max(l.min/unitsPerMinimum, 1)
+}
+
+// shares are the sizes of the shares, in bytes.
+type shares struct{ cleaning, receipts, deliveries, outcomes int64 }
+
+func (s shares) belowDeliveries() int64 { return s.cleaning + s.receipts }
+func (s shares) belowOutcomes() int64   { return s.belowDeliveries() + s.deliveries }
+func (s shares) total() int64           { return s.belowOutcomes() + s.outcomes }
+
+func (l limit) shares(ld load) shares {
+	unit := l.unit()
+	perCopy := unit + max(unit/2, ld.largest+min(copySlack, unit*3/2))
+	return shares{cleaning: max(2*unit, ld.step+unit/2), receipts: unit, deliveries: perCopy, outcomes: perCopy}
+}
+
+// owes reports whether live records are still to be delivered. Without Config.keeps, retention deletes all but the waiting ones.
+func (l limit) owes(ld load) bool { return ld.live > 0 && (l.keeps || ld.waiting) }
+
+// reserved returns the free space that the live records need to be finished and freed.
+func (l limit) reserved(ld load) int64 {
+	if !l.owes(ld) {
+		return ld.consumed
+	}
+	return ld.debt + ld.consumed + l.shares(ld).total()
+}
+
+// needed returns the free space below which the store is full. The margin lets a measurement see
+// that before messages like the stored ones are refused.
+func (l limit) needed(ld load) int64 {
+	if !l.owes(ld) {
+		return l.min + ld.consumed
+	}
+	margin := min(l.unit()/4+2*ld.largest, l.unit())
+	return max(l.min, l.reserved(ld)+margin)
+}
+
+// floors is the free space that the purposes between ForMessage and ForCleaning must leave.
+type floors struct {
+	outcome, replacement, delivery, receipt int64
+	gain                                    int64 // the least gain that is worth cleaning
+	deficit                                 bool  // the disk lacks a part of the shares, even after cleaning
+}
+
+// floors returns the floors under a load. Admission leaves room for all shares, so they are
+// incomplete only if the limit was lowered or another program has taken the disk. Then they extend
+// above Config.MaxBytes, and shrink on a disk.
+func (l limit) floors(ld load) floors {
+	sh := l.shares(ld)
+	room := l.free - ld.debt + ld.gain
+	f := l.floorsInRoom(ld, sh, room)
+	f.replacement = math.MaxInt64 / 4
+	if isComplete := room >= sh.belowOutcomes()-l.unit()/4; isComplete {
+		f.replacement = f.delivery
+	}
+	return f
+}
+
+func (l limit) floorsInRoom(ld load, sh shares, room int64) floors {
+	// Outcomes that are stored count as a use of their share, and not as a deficit.
+	roomWithOutcomes := room + min(ld.outcomes, sh.outcomes)
+	if l.ofDir {
+		deficit := max(sh.belowOutcomes()-room, 0)
+		// Far above the limit, one share of garbage would not be worth a pass over the log.
+		base := ld.debt - deficit - min(deficit, ld.live/4)
+		return floors{
+			outcome:  ld.debt + sh.belowOutcomes() - max(sh.total()-roomWithOutcomes, 0),
+			delivery: base + sh.belowDeliveries(),
+			receipt:  base + sh.cleaning,
+			gain:     l.unit(),
+		}
+	}
+	if room-ld.step < (sh.total()-ld.step)/starvedShare {
+		// Only consuming the oldest files frees space now, and the last bytes are for that.
+		return floors{outcome: sh.belowOutcomes(), delivery: min(l.unit(), DefaultFileSize), gain: min(l.unit(), minUnit), deficit: true}
+	}
+	base := ld.debt + ld.step
+	scale := min(float64(room-ld.step)/float64(sh.belowOutcomes()-ld.step), 1)
+	outcomeScale := min(float64(roomWithOutcomes-ld.step)/float64(sh.total()-ld.step), 1)
+	return floors{
+		outcome:  base + scaled(sh.belowOutcomes()-ld.step, outcomeScale),
+		delivery: base + scaled(sh.belowDeliveries()-ld.step, scale),
+		receipt:  base + scaled(sh.cleaning-ld.step, scale),
+		gain:     scaled(l.unit(), scale),
+		deficit:  scale < 1,
+	}
+}
+
+func scaled(bytes int64, factor float64) int64 { return int64(float64(bytes) * factor) }
+
+func (f floors) of(p Purpose) int64 {
+	switch p {
+	case ForOutcome:
+		return f.outcome
+	case ForReplacement:
+		return f.replacement
+	case ForDelivery:
+		return f.delivery
+	}
+	return f.receipt
+}
+
+// excess returns how many of the deletable bytes to delete to reach the wanted space. If they do not
+// suffice, it aims for a margin above the needed space, and then for that. It returns 0 if deleting
+// would not help. short reports that the wanted space is out of reach. refused is the free space
+// that a refused message needs, or 0.
+func (l limit) excess(ld load, refused, deletable int64) (bytes int64, short bool) {
+	needed := l.needed(ld)
+	wanted := max(l.wanted+ld.debt+ld.consumed, needed+l.min/4)
+	// Deleting a consumed record may free its bytes and its debt. The next measurement shows how much.
+	missingFor := func(target int64) int64 {
+		missing := max(target-l.free, 0)
+		return missing - min(missing/2, ld.consumed)
+	}
+	if refused > wanted && missingFor(refused) <= deletable {
+		return missingFor(refused), false
+	}
+	for i, target := range [...]int64{wanted, needed + l.min/4, needed} {
+		if missing := missingFor(target); missing <= deletable {
+			return missing, i > 0
+		}
+	}
+	return 0, true
+}

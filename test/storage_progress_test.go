@@ -1,0 +1,314 @@
+package pocketmq_test
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// At the full size, the records of their retries outgrow the messages. The histories seldom draw such a mix.
+func TestAnOutageOfSmallMessagesDoesNotStopPop(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := keeping(0)
+		cfg.Groups[0].Config.RetentionBytes = smallLimit / 4 // which alone would not justify the copying
+		r := newLimitRig(t, cfg)
+		var handled atomic.Int64
+		var end atomic.Pointer[time.Time]
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true,
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
+				if time.Now().Before(*end.Load()) {
+					return pocketmq.RetryIn(errTrial, time.Minute)
+				}
+				handled.Add(1)
+				return nil
+			})})
+		co.Pause()
+		_ = r.fill(testenv.Size(2000, 200))
+		end.Store(new(time.Now().Add(3 * time.Minute)))
+		co.Resume()
+		r.requireConsumed(&handled)
+	})
+}
+
+func TestAWholeBacklogBecomesDeadLettersWithinTheLimit(t *testing.T) {
+	t.Parallel()
+	for name, cfg := range map[string]pocketmq.ConsumerConfig{"pulls": {}, "POP": {Pop: true}, "lite": {LiteTopics: true}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newLimitRig(t, keeping(0))
+				if cfg.LiteTopics {
+					r.names = 8
+				}
+				var calls atomic.Int64
+				cfg.Group, cfg.Subscriptions = "G", all("T")
+				cfg.Handler = pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
+					calls.Add(1)
+					return pocketmq.DeadLetter(errTrial)
+				})
+				co := consumer(t, r.c, cfg)
+				co.Pause()
+				_ = r.fill(20_000)
+				co.Resume()
+				r.requireConsumed(&calls)
+				assert.EqualValues(t, r.sent, calls.Load())
+				want := []pocketmq.KeptMessages{{Group: "G", Topic: message.DLQTopic("G"), Messages: int64(r.sent)}}
+				assert.Equal(t, want, r.c.Master("broker-a").Status().Kept)
+			})
+		})
+	}
+}
+
+// moveAll makes retention delete every present log file of a broker with RetentionBytes.
+func moveAll(t *testing.T, c *pocketmq.Cluster) {
+	end := c.Master("broker-a").Status().WrittenPosition
+	for rounds := 0; c.Master("broker-a").Status().MinPosition <= end; rounds++ {
+		require.Less(t, rounds, 5)
+		fillLog(t, c)
+		time.Sleep(30 * time.Second)
+	}
+}
+
+func TestWaitingMessagesMoveOutOfOldFiles(t *testing.T) {
+	eachPendingKind(t, func(t *testing.T, k pendingKind) {
+		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{RetentionBytes: 12 << 10})
+		dir := c.Master("broker-a").Dir()
+		for _, body := range numbers(3) {
+			k.send(t, c, text("T", "%s", body))
+		}
+		began := time.Now()
+		require.NoError(t, c.FastForward(t.Context(), 10*time.Minute))
+		moveAll(t, c)
+		crashAndRestart(t, c)
+		moveAll(t, c)
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, os.RemoveAll(snapshotPath(dir)))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+
+		time.Sleep(time.Until(began.Add(19 * time.Minute)))
+		assert.Empty(t, contentAt(t, c, 0))
+		time.Sleep(3 * time.Minute)
+		if k.pinnedBy == "transaction" { // their checks run concurrently
+			assert.ElementsMatch(t, numbers(3), contentAt(t, c, 0))
+		} else {
+			assert.Equal(t, numbers(3), contentAt(t, c, 0))
+		}
+	})
+}
+
+func TestALevelKeepsItsOrderWhenItsFirstMessagesHaveMoved(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{RetentionBytes: 12 << 10})
+		bodies := numbers(4)
+		for i, body := range bodies {
+			if i == 2 {
+				moveAll(t, c)
+			}
+			sendPlain(t, c, &pocketmq.Message{Topic: "T", Body: []byte(body), DelayLevel: 16})
+		}
+		require.Equal(t, 2, c.Master("broker-a").Status().PendingTimers)
+		require.NoError(t, c.Broker("broker-a", 0).Close())
+		time.Sleep(time.Hour)
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		time.Sleep(time.Second)
+		assert.Equal(t, bodies, contentAt(t, c, 0))
+	})
+}
+
+func TestAProducerEndsAMovedTransactionByItsFirstPosition(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		groups := trio()
+		groups[0].Config.CommitLogFileSize, groups[0].Config.RetentionBytes = 4<<10, 12<<10
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1}, Groups: groups})
+		yes, no := prepareRaw(t, c, "T", "yes"), prepareRaw(t, c, "T", "no")
+		before, err := c.Admin().OpenTransactions(t.Context(), "T", "")
+		require.NoError(t, err)
+		moveAll(t, c)
+		require.NoError(t, c.Elect(t.Context(), "broker-a", 1))
+		_, err = c.WaitInSync(t.Context(), "broker-a")
+		require.NoError(t, err)
+		moveAll(t, c)
+
+		after, err := c.Admin().OpenTransactions(t.Context(), "T", "")
+		require.NoError(t, err)
+		assert.Equal(t, before, after)
+		yes.Topic = "T"
+		require.NoError(t, endRaw(t, c, yes, protocol.TransactionCommit))
+		require.NoError(t, endRaw(t, c, yes, protocol.TransactionCommit), "as after a lost response")
+		require.ErrorIs(t, endRaw(t, c, yes, protocol.TransactionRollback), pocketmq.ErrIllegalOperation)
+		require.NoError(t, endRaw(t, c, no, protocol.TransactionRollback))
+		assert.Equal(t, []string{"yes"}, contentAt(t, c, 1))
+		assert.Zero(t, c.Master("broker-a").Status().OpenTransactions)
+	})
+}
+
+func TestDeletingThatFreesNothingStops(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const minFree, missing = 1 << 20, 20 << 10
+		var snapshot atomic.Bool // keeps the blocks of deleted files
+		var size atomic.Int64    // of the disk; 0 = plenty
+		logSize := func(dir string) int64 { return diskUsage(filepath.Join(dir, "commitlog")) }
+		var full atomic.Int64
+		var log warningLines
+		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{MinFreeBytes: minFree, Logger: log.logger(), FreeBytes: func(dir string) (int64, error) {
+			switch {
+			case size.Load() == 0:
+				return 1 << 30, nil
+			case snapshot.Load():
+				return size.Load() - full.Load(), nil
+			}
+			return size.Load() - logSize(dir), nil
+		}})
+		for range 10 {
+			fillLog(t, c)
+		}
+		time.Sleep(time.Minute)
+		dir := c.Master("broker-a").Dir()
+		files := len(logFiles(t, dir))
+		full.Store(logSize(dir))
+		snapshot.Store(true)
+		size.Store(full.Load() + 4*minFree - missing)
+		time.Sleep(time.Hour)
+		assert.InDelta(t, files-missing/(4<<10), len(logFiles(t, dir)), 1)
+		assert.Contains(t, log.String(), "has freed no disk space")
+
+		snapshot.Store(false)
+		files = len(logFiles(t, dir))
+		time.Sleep(time.Minute)
+		size.Add(-10 * missing)
+		time.Sleep(time.Minute)
+		assert.Less(t, len(logFiles(t, dir)), files, "deleting resumes")
+	})
+}
+
+func TestDeletingATopicFreesItsDelayedMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, keeping(0))
+		m := &pocketmq.Message{Topic: "delayed", Body: make([]byte, 4000), DelayLevel: 18}
+		for refusals := 0; refusals < 2; {
+			if _, err := r.p.Send(t.Context(), m); err != nil {
+				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+				refusals++
+				time.Sleep(time.Second)
+			}
+		}
+		require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), "delayed"))
+		time.Sleep(30 * time.Second)
+		require.NoError(t, r.send(1000))
+	})
+}
+
+func TestShortRunsAddNothingToAFullBroker(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := keeping(0)
+		cfg.Dir = t.TempDir()
+		r := newLimitRig(t, cfg)
+		r.names = 8 // half of the free space is debt
+		require.NoError(t, r.c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", Lite: pocketmq.LiteGroup{Parent: "T", Wildcard: true}}))
+		_ = r.fill(20_000)
+		for range 10 {
+			require.NoError(t, r.c.Master("broker-a").Close())
+			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+			require.ErrorIs(t, r.send(100_000), pocketmq.ErrDiskFull)
+		}
+	})
+}
+
+func TestDelayedMessagesAreAdmittedWithTheirKeys(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := keeping(0)
+		cfg.Subscriptions = map[string][]string{"G": {"T"}}
+		r := newLimitRig(t, cfg)
+		m := &pocketmq.Message{Topic: "T", Body: []byte("x"), Delay: time.Minute, Keys: numbers(3000)}
+		for ; second(r.p.Send(t.Context(), m)) == nil; r.sent++ {
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(2 * time.Minute)
+		_, handled := r.consume(pocketmq.ConsumerConfig{From: pocketmq.FromFirstOffset}, 0)
+		r.requireConsumed(handled)
+	})
+}
+
+func TestAMessageThatCanNeverFitIsToldSo(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		err := newLimitRig(t, keeping(0)).send(smallLimit / 4)
+		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+		assert.ErrorContains(t, err, "also when it is empty")
+	})
+}
+
+// Their errors make the dead letters larger than the messages.
+func TestResendingDrainsABacklogWhoseDeadLettersDoNotFit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, keeping(0))
+		var handled atomic.Int64
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"),
+			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+				if m.ReconsumeTimes == 0 {
+					return pocketmq.DeadLetter(errors.New(strings.Repeat("x", 2000)))
+				}
+				handled.Add(1)
+				return nil
+			})})
+		co.Pause()
+		_ = r.fill(4000)
+		co.Resume()
+		time.Sleep(time.Minute)
+		require.ErrorContains(t, r.send(1000), "Admin.ResendAndDeleteDeadLetters")
+		for calls := 0; handled.Load() < int64(r.sent); calls++ {
+			require.Less(t, calls, 60, "%d of %d are handled", handled.Load(), r.sent)
+			_, _ = r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil) // it may resend only a part
+			time.Sleep(20 * time.Second)
+		}
+	})
+}
+
+// putSoon writes a value of table KV, or a tombstone, and repeats a refused send for a minute.
+func (r *limitRig) putSoon(key int, value []byte) (err error) {
+	m := &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprint(key)}, Body: value, Tombstone: value == nil}
+	for range 60 {
+		if _, err = r.p.Send(r.t.Context(), m); err == nil {
+			break
+		}
+		time.Sleep(time.Second)
+	}
+	return err
+}
+
+func TestAFullBrokerFreesSupersededAndDeletedValues(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := keeping(0)
+		cfg.CompactedTopics, cfg.Subscriptions = map[string]int{"KV": 1}, map[string][]string{"G": {"T"}}
+		r := newLimitRig(t, cfg)
+		for range 90 { // a backlog keeps the oldest files
+			require.NoError(t, r.send(1000))
+		}
+		value := make([]byte, 20_000)
+		_, _ = rand.Read(value) // it must not compress
+		for i := range 200 {
+			require.NoError(t, r.putSoon(i%10, value), "overwrite %d", i)
+		}
+		keys := 0
+		for r.putSoon(keys, value) == nil {
+			keys++
+		}
+		for key := range keys / 2 {
+			require.NoError(t, r.putSoon(key, nil))
+		}
+		require.NoError(t, r.putSoon(0, value))
+	})
+}
