@@ -27,7 +27,8 @@ func TestDeliveryHistories(t *testing.T) {
 	synchronous := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}
 	layouts := [][]pocketmq.BrokerGroup{pair(0, pocketmq.BrokerConfig{}), pair(1, pocketmq.BrokerConfig{}), pair(1, synchronous), trio()}
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(2, 4)), func(t *testing.T, rec *testenv.Run) {
-		groups := layouts[rec.Seed%uint64(len(layouts))]
+		groups := slices.Clone(layouts[rec.Seed%uint64(len(layouts))])
+		groups[0].Config.Retention = deliveryRetention
 		cfg := pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Logger: rec.Logger()}
 		if rec.Seed%3 == 1 {
 			cfg.Topics = journaledTopics(cfg.Topics)
@@ -35,8 +36,12 @@ func TestDeliveryHistories(t *testing.T) {
 		h := &deliveryHistory{t: t, rec: rec, c: run(t, cfg), group: groups[0], queues: make(map[string]int)}
 		h.run(rec.Seed)
 		h.check()
+		progressPhase{c: h.c, running: []string{"shared"}, topic: "T", retention: deliveryRetention}.run(t, rec)
 	})
 }
+
+// deliveryRetention is longer than a history, whose check reads the whole log.
+const deliveryRetention = 6 * time.Minute
 
 type deliveryHistory struct {
 	t     *testing.T

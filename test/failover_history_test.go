@@ -40,6 +40,8 @@ const (
 	historyTopic  = "T"
 	historyQueues = 3
 	historyGroup  = "broker-a"
+	// historyRetention is longer than a history, whose check reads the whole log.
+	historyRetention = 12 * time.Minute
 )
 
 // historyKind is a kind of cluster, and what it promises.
@@ -161,6 +163,14 @@ func (s *historySum) did(kind faultKind) {
 	s.kinds[kind]++
 }
 
+// count adds a run that has ended.
+func (s *historySum) count(t *testing.T) {
+	s.runs.Add(1)
+	if t.Failed() {
+		s.failures.Add(1)
+	}
+}
+
 // missing are the kinds of faults that never took effect.
 func (s *historySum) missing() (list []faultKind) {
 	for _, k := range historyKinds() {
@@ -201,8 +211,9 @@ type historyRun struct {
 	namesKilled atomic.Bool // the first name server is down
 	unrouted    sync.Map    // the time of that kill, by running master that was missing from a route
 
-	mu sync.Mutex // guards h
-	h  history.History
+	mu       sync.Mutex // guards the rest
+	h        history.History
+	complete bool // h has been judged, and takes no more entries
 }
 
 func newHistoryRun(t *testing.T, kind historyKind, rec *testenv.Run, virtual bool) *historyRun {
@@ -235,6 +246,7 @@ func (r *historyRun) pace(d time.Duration) time.Duration {
 
 func (r *historyRun) run(sum *historySum) {
 	r.t.Cleanup(r.saveIfFailed)
+	defer sum.count(r.t)
 	r.start()
 	closed := false
 	defer func() {
@@ -254,9 +266,12 @@ func (r *historyRun) run(sum *historySum) {
 	r.closeOutside()
 	r.endMembers()
 	r.read()
+	r.judge(sum)
+	if r.virtual && !r.t.Failed() {
+		r.checkProgress()
+	}
 	require.NoError(r.t, r.cluster.Close(), r.what())
 	closed = true
-	r.judge(sum)
 }
 
 func (r *historyRun) what() string { return fmt.Sprintf("%s, seed %d", r.name, r.seed) }
@@ -266,7 +281,9 @@ func (r *historyRun) now() time.Duration { return time.Since(r.begin) }
 func (r *historyRun) add(e history.Entry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.h = append(r.h, e)
+	if !r.complete {
+		r.h = append(r.h, e)
+	}
 }
 
 func (r *historyRun) start() {
@@ -286,6 +303,7 @@ func (r *historyRun) start() {
 		cfg.Topics = journaledTopics(cfg.Topics)
 	}
 	cfg.Groups[0].Config.CommitLogFileSize, cfg.Groups[0].Config.Topics, cfg.Topics = 64<<10, cfg.Topics, nil // other groups lack them
+	cfg.Groups[0].Config.Retention = historyRetention
 	if r.dir {
 		cfg.Dir = r.t.TempDir()
 	}
@@ -583,6 +601,25 @@ func (r *historyRun) read() {
 	}
 }
 
+// checkProgress starts the members again. It follows read, because it lets retention delete the logs.
+func (r *historyRun) checkProgress() {
+	for _, id := range r.members {
+		require.NoError(r.t, r.cluster.Restart(r.t.Context(), historyGroup, id), r.what())
+	}
+	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
+	defer cancel()
+	_, err := r.cluster.WaitInSync(ctx, historyGroup)
+	require.NoError(r.t, err, r.what())
+	for _, name := range r.others.names { // or retention and admin calls would wait for it
+		if outside := r.others.outside[name]; outside != nil {
+			require.NoError(r.t, r.startOutside(name, outside.Dir()), r.what())
+			defer r.others.outside[name].Close()
+		}
+	}
+	groups := []string{"shared", "ordered", "popped"}
+	progressPhase{c: r.cluster, running: groups, topic: historyTopic, retention: historyRetention}.run(r.t, r.rec)
+}
+
 // judge checks the history and adds it to sum.
 func (r *historyRun) judge(sum *historySum) {
 	if r.virtual {
@@ -591,7 +628,7 @@ func (r *historyRun) judge(sum *historySum) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	wrong := history.Check(r.h)
-	sum.runs.Add(1)
+	r.complete = true
 	for _, e := range r.h {
 		switch {
 		case e.Kind == history.Fault:
@@ -610,9 +647,6 @@ func (r *historyRun) judge(sum *historySum) {
 	}
 	if len(wrong) > 0 {
 		r.t.Errorf("%s: %s", r.what(), strings.Join(wrong, "\n\t"))
-	}
-	if r.t.Failed() {
-		sum.failures.Add(1)
 	}
 }
 

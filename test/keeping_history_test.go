@@ -38,6 +38,7 @@ func TestKeepingHistories(t *testing.T) {
 			pick(h.rng, operations)()
 		}
 		h.check()
+		h.checkProgress()
 	})
 }
 
@@ -515,6 +516,18 @@ func (h *keepingHistory) restoreBackup() {
 	stop(h.t, h.c)
 	h.wait()
 	h.start()
+}
+
+func (h *keepingHistory) checkProgress() {
+	phase := progressPhase{c: h.c, topic: "T", retention: shortRetention}
+	for _, topic := range h.topics {
+		h.putTopic(topic, shortRetention)
+	}
+	for _, group := range h.groups {
+		phase.readers = append(phase.readers, pocketmq.ConsumerConfig{Group: group, Subscriptions: all(h.topics...), Pop: h.rng.IntN(2) == 0})
+	}
+	phase.readers = append(phase.readers, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("doomed"), Pop: h.rng.IntN(2) == 0})
+	phase.run(h.t, h.rec)
 }
 
 func (h *keepingHistory) check() {

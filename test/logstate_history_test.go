@@ -39,6 +39,7 @@ func TestLogStateHistories(t *testing.T) {
 		h := newStateHistory(t, rec, pocketmq.SyncFlush)
 		h.runWorkload(rec.Seed)
 		h.checkDeliveries()
+		h.checkProgress()
 		h.checkStates()
 	})
 }
@@ -256,6 +257,12 @@ func (h *stateHistory) checkDeliveries() {
 	}
 }
 
+// checkProgress continues the group of a popHistory.
+func (h *stateHistory) checkProgress() {
+	reader := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("popped"), Pop: true, Orderly: popsInOrder(h.rec.Seed)}
+	progressPhase{c: h.c, readers: []pocketmq.ConsumerConfig{reader}, topic: "popped", retention: stateHistoryRetention}.run(h.t, h.rec)
+}
+
 // checkStates leaves entries of every machine open and closed, and compares the members.
 func (h *stateHistory) checkStates() {
 	t, older := h.t, map[int64][]byte{}
@@ -287,8 +294,16 @@ func (h *stateHistory) checkStates() {
 	members := slices.Collect(h.c.Brokers())
 	for _, b := range members {
 		assert.Equal(t, 4, b.Status().OpenTransactions)
-		assert.Equal(t, 2, b.Status().PendingTimers)
+		assert.Equal(t, members[0].Status().PendingTimers, b.Status().PendingTimers)
 	}
+	ofTimers := 0 // the messages of delay levels may have become timers too
+	for m, err := range h.c.Scheduled(t.Context()) {
+		require.NoError(t, err)
+		if m.Property(message.PropDelay) == "" {
+			ofTimers++
+		}
+	}
+	assert.Equal(t, 2, ofTimers)
 	stop(t, h.c)
 	want := loadState(t, members[0], nil)
 	for _, b := range members {

@@ -36,6 +36,7 @@ func TestPopHistories(t *testing.T) {
 		pops.check(seed%4 == 0)
 		changing.check(true)
 		tenant.check(true)
+		h.checkProgress()
 	})
 }
 
@@ -62,9 +63,11 @@ type popHistory struct {
 	dead       map[string][]int64 // offsets in the dead-letter queue
 }
 
+func popsInOrder(seed uint64) bool { return seed%5 == 0 }
+
 // startPopHistory sends until end, and consumes for another 100 s.
 func startPopHistory(s *stateHistory, seed uint64, end time.Time) *popHistory {
-	h := &popHistory{stateHistory: s, ordered: seed%5 == 0, deliveries: map[string][]*popDelivery{}, dead: map[string][]int64{}}
+	h := &popHistory{stateHistory: s, ordered: popsInOrder(seed), deliveries: map[string][]*popDelivery{}, dead: map[string][]int64{}}
 	require.NoError(h.t, h.c.Admin().CreateGroup(h.t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: popHistoryRetries}))
 	h.wg.Go(func() {
 		rng := rand.New(rand.NewPCG(seed, 10))

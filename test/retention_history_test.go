@@ -31,6 +31,7 @@ func runRetentionHistory(t *testing.T, rec *testenv.Run) {
 	h := newRetentionHistory(t, rec)
 	h.runWorkload(rec.Seed)
 	h.check()
+	h.checkProgress()
 }
 
 type retentionHistory struct {
@@ -177,6 +178,16 @@ func (h *retentionHistory) check() {
 		assert.Less(t, b.Metrics().Store.LogBytes, int64(80<<10), "member %d keeps the noise", b.ID())
 	}
 	check(t, c)
+}
+
+// checkProgress also lets the absent group return.
+func (h *retentionHistory) checkProgress() {
+	const retention = 40 * time.Second
+	if !h.keep {
+		require.NoError(h.t, h.c.Admin().UpdateTopic(h.t.Context(), "T", pocketmq.TopicUpdate{Retention: retention}))
+	}
+	absent := pocketmq.ConsumerConfig{Group: "absent", Subscriptions: all("T")}
+	progressPhase{c: h.c, readers: append(h.readers, absent), topic: "work", retention: retention}.run(h.t, h.rec)
 }
 
 // In this history a member loses power with a checkpoint that is between copies and their sweep.

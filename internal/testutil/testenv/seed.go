@@ -6,7 +6,6 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"testing/synctest"
 )
 
 // Random, as the first seed, draws a new one for each run of the tests.
@@ -39,13 +38,13 @@ func Seed(t testing.TB) uint64 {
 	return Record(t, Seeds(Random, 1)[0]).Seed
 }
 
-// Histories runs f once for each seed, in parallel subtests and in virtual time.
+// Histories runs f once for each seed, in parallel subtests and in a [Bubble].
 func Histories(t *testing.T, seeds []uint64, f func(*testing.T, *Run)) {
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			run := Record(t, seed) // outside the bubble, whose end may fail the test
-			synctest.Test(t, func(t *testing.T) { f(t, run) })
+			Bubble(t, run, func(t *testing.T) { f(t, run) })
 		})
 	}
 }

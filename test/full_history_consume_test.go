@@ -1,0 +1,198 @@
+package pocketmq_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// fullGroup is a consumer group with at most one consumer, and its model. The keys are Message.Flag.
+type fullGroup struct {
+	name     string
+	kind     readerKind
+	consumer *pocketmq.Consumer // nil while the group is stopped
+
+	failure   handlerFailure // what the handler returns for every message; "" = nil
+	hasFailed bool           // the group may have dead letters
+	calls     int
+	owed      map[int32]bool // acknowledged, and neither consumed nor listed as a dead letter
+	givenUp   map[int32]bool // the handler has returned DeadLetter
+	// restarts counts the events that may repeat a message. firstSeen has its value at a message's first delivery.
+	restarts  int
+	firstSeen map[int32]int
+}
+
+func newFullGroup(name string, kind readerKind) *fullGroup {
+	return &fullGroup{name: name, kind: kind, owed: make(map[int32]bool), givenUp: make(map[int32]bool), firstSeen: make(map[int32]int)}
+}
+
+func (h *fullHistory) startGroup(g *fullGroup) {
+	if g.consumer != nil {
+		return
+	}
+	h.rec.Op("start group %s", g.name)
+	cfg := pocketmq.ConsumerConfig{
+		Group: g.name, Subscriptions: all("T"), MaxReconsume: h.mix.MaxReconsume, Concurrency: 4,
+		Pop:        g.kind == popReader || g.kind == orderlyPopReader,
+		Orderly:    g.kind.blocksQueue(),
+		LiteTopics: g.kind == liteReader,
+		Handler:    pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error { return h.handle(g, m) }),
+	}
+	if g.kind == lightReader {
+		cfg.LightParent = "T"
+		cfg.Subscriptions = all(fullLightQueue)
+	}
+	g.consumer = consumer(h.t, h.c, cfg)
+}
+
+func (h *fullHistory) stopGroup(g *fullGroup) {
+	if g.consumer == nil {
+		return
+	}
+	err := g.consumer.Close() // a full or killed broker may not take its last outcomes
+	h.rec.Op("stop group %s: %v", g.name, err)
+	g.consumer = nil
+	h.allowRepeats(g)
+}
+
+func (h *fullHistory) startGroups() {
+	for _, g := range h.groups {
+		h.startGroup(g)
+	}
+}
+
+func (h *fullHistory) stopGroups() {
+	for _, g := range h.groups {
+		h.stopGroup(g)
+	}
+}
+
+func (h *fullHistory) toggleGroup() {
+	if g := pick(h.rng, h.groups); g.consumer == nil {
+		h.startGroup(g)
+	} else {
+		h.stopGroup(g)
+	}
+}
+
+// allowRepeats notes that the messages which some groups have seen may be delivered again.
+func (h *fullHistory) allowRepeats(groups ...*fullGroup) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, g := range groups {
+		g.restarts++
+	}
+}
+
+func (h *fullHistory) setFailure(failure handlerFailure) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, g := range h.groups {
+		g.failure = failure
+	}
+}
+
+// endFailures lets handlers succeed for every message that has been sent.
+func (h *fullHistory) endFailures() {
+	h.setFailure("")
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i := range h.messages {
+		h.messages[i].failure = ""
+	}
+}
+
+func (h *fullHistory) handle(g *fullGroup, msg *pocketmq.MessageExt) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	id, m := msg.Flag, h.messages[msg.Flag]
+	g.calls++
+	if _, seen := g.firstSeen[id]; !seen {
+		g.firstSeen[id] = g.restarts
+	}
+	mayRepeat := g.firstSeen[id] != g.restarts
+	switch {
+	case len(msg.Body) != m.size:
+		h.violateLocked("message %d %+v arrives with %d bytes", id, m, len(msg.Body))
+	case m.rolledBack:
+		h.violateLocked("message %d %+v arrives although it was rolled back", id, m)
+	case g.givenUp[id] && !mayRepeat:
+		h.violateLocked("a dead letter returns to the handler of group %s: message %d %+v", g.name, id, m)
+	}
+
+	failure := cmp.Or(g.failure, m.failure)
+	if wouldBuildBacklog := m.waitsLong && g.kind.blocksQueue(); wouldBuildBacklog {
+		failure = g.failure
+	}
+	g.hasFailed = g.hasFailed || failure != ""
+	switch failure {
+	case plainFailure:
+		return errTrial
+	case retryInFailure:
+		return pocketmq.RetryIn(errTrial, h.mix.RetryIn)
+	case deadLetterFailure:
+		g.givenUp[id] = true
+		return pocketmq.DeadLetter(errTrial)
+	default:
+		delete(g.owed, id)
+		return nil
+	}
+}
+
+// deleteDeadLetters finishes the messages that are listed as dead letters.
+func (h *fullHistory) deleteDeadLetters() {
+	for _, g := range h.groups {
+		h.mu.Lock()
+		hasFailed := g.hasFailed
+		h.mu.Unlock()
+		if !hasFailed {
+			continue
+		}
+		letters, err := h.c.Admin().DeadLetters(h.t.Context(), g.name, pocketmq.Query{Max: -1})
+		require.NoError(h.t, err)
+		if len(letters) == 0 {
+			continue
+		}
+		var ids []string
+		h.mu.Lock()
+		for _, m := range letters {
+			ids = append(ids, m.MsgID)
+			delete(g.owed, m.Flag)
+		}
+		h.mu.Unlock()
+		_, err = h.c.Admin().DeleteDeadLetters(h.t.Context(), g.name, ids)
+		h.rec.Op("delete %d dead letters of group %s: %v", len(ids), g.name, err)
+		require.NoError(h.t, err, "delete dead letters")
+	}
+}
+
+func (h *fullHistory) handledAll() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return !slices.ContainsFunc(h.groups, func(g *fullGroup) bool { return len(g.owed) > 0 })
+}
+
+// describeGroup lists what a group has not finished, by the model and by the broker.
+func (h *fullHistory) describeGroup(g *fullGroup) string {
+	queues, err := h.c.Admin().Lag(context.Background(), g.name)
+	lag := make(map[string]int64)
+	for _, q := range queues {
+		lag[q.Queue.Topic] += q.Lag
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	kinds := make(map[string]int)
+	for id := range g.owed {
+		_, seen := g.firstSeen[id]
+		kinds[fmt.Sprintf("(%s, %s, delivered %v)", h.messages[id].route, h.messages[id].timing, seen)]++
+	}
+	oldest := slices.Sorted(maps.Keys(g.owed))
+	return fmt.Sprintf("group %s (%s): %d handler calls, lag %v (error %v), %d unfinished: %v, from %v",
+		g.name, g.kind, g.calls, lag, err, len(g.owed), kinds, oldest[:min(len(oldest), 5)])
+}

@@ -1,0 +1,180 @@
+package pocketmq_test
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// readerKind is how a consumer group reads topic T.
+type readerKind string
+
+const (
+	pullReader       readerKind = "pull"
+	orderlyReader    readerKind = "orderly"
+	popReader        readerKind = "POP"
+	orderlyPopReader readerKind = "orderly POP"
+	liteReader       readerKind = "lite"
+	lightReader      readerKind = "light"
+)
+
+// messageRoute is the queue that a message enters besides its topic's.
+type messageRoute string
+
+const (
+	plainRoute messageRoute = "plain"
+	liteRoute  messageRoute = "lite"
+	lightRoute messageRoute = "light"
+)
+
+// route returns the messages that only this kind of reader needs.
+func (k readerKind) route() messageRoute {
+	switch k {
+	case liteReader:
+		return liteRoute
+	case lightReader:
+		return lightRoute
+	default:
+		return plainRoute
+	}
+}
+
+func (k readerKind) reads(r messageRoute) bool { return k.route() == plainRoute || k.route() == r }
+
+// blocksQueue reports whether a failing message holds up unrelated ones.
+func (k readerKind) blocksQueue() bool { return k == orderlyReader || k == orderlyPopReader }
+
+// messageTiming is when a message becomes visible.
+type messageTiming string
+
+const (
+	atOnce            messageTiming = "at once"
+	afterLevel        messageTiming = "delay level"
+	afterTimer        messageTiming = "timer"
+	inTransaction     messageTiming = "transaction"
+	inOpenTransaction messageTiming = "open transaction" // only a check decides it, once the history allows that
+)
+
+// handlerFailure is what a failing handler returns.
+type handlerFailure string
+
+const (
+	plainFailure      handlerFailure = "error"
+	retryInFailure    handlerFailure = "RetryIn"
+	deadLetterFailure handlerFailure = "DeadLetter"
+)
+
+// fullFault is a kind of operation that a seed may leave out.
+type fullFault string
+
+const (
+	failAll      fullFault = "all fail"
+	failOne      fullFault = "one fails"
+	stopGroups   fullFault = "stops"
+	killBroker   fullFault = "kills"
+	changeLimit  fullFault = "limits" // on a disk, another program takes a part of it
+	passWaiting  fullFault = "waiting messages"
+	clearLetters fullFault = "dead letters are deleted"
+)
+
+const (
+	// largestBody is the default of BrokerConfig.MaxMessageSize. The history shrinks a large body until it is accepted.
+	largestBody = 4 << 20
+	// longestWait is the longest delay of a message or a retry.
+	longestWait = 4 * time.Minute
+)
+
+// fullDelayLevels ends with the level of a message that waits for long.
+var fullDelayLevels = []time.Duration{time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second, longestWait}
+
+// fullMix is the part of all features that one seed uses. Leaving features out finds faults that
+// the others would hide; see Groce et al., "Swarm Testing", ISSTA 2012.
+type fullMix struct {
+	Limit        int64 // at the first start; 0 = none
+	OnDisk       bool  // the limit is the size of a disk, not MaxBytes
+	Readers      []readerKind
+	Bodies       []int // upper bounds in bytes; a body has at least half as many
+	Routes       []messageRoute
+	Timings      []messageTiming
+	Failures     []handlerFailure
+	Faults       []fullFault
+	LiteNames    int
+	Batches      bool
+	Bursts       bool // sends take no time
+	RetryLevels  []time.Duration
+	RetryIn      time.Duration
+	MaxReconsume int
+	// RetentionBytes is 0 or less than the limit. It deletes nothing that is unconsumed.
+	RetentionBytes int64
+}
+
+func drawFullMix(rng *rand.Rand) fullMix {
+	m := fullMix{
+		Limit:        pick(rng, []int64{smallLimit, smallLimit, smallLimit, smallLimit, smallLimit, 6 << 20}),
+		OnDisk:       rng.IntN(4) == 0,
+		Readers:      drawReaders(rng),
+		Bodies:       drawBodies(rng),
+		Timings:      someOf(rng, 3, atOnce, atOnce, afterLevel, afterTimer, inTransaction, inOpenTransaction),
+		Failures:     someOf(rng, 3, plainFailure, retryInFailure, deadLetterFailure),
+		Faults:       someOf(rng, 2, failAll, failOne, stopGroups, killBroker, changeLimit, passWaiting, clearLetters),
+		LiteNames:    pick(rng, []int{1, 4, 8, 40}),
+		Batches:      rng.IntN(3) > 0,
+		Bursts:       rng.IntN(2) == 0,
+		RetryLevels:  []time.Duration{time.Second, time.Second, 10 * time.Second, 30 * time.Second, time.Minute},
+		RetryIn:      pick(rng, []time.Duration{15 * time.Second, time.Minute, time.Minute}),
+		MaxReconsume: pick(rng, []int{2, 1 << 20, 1 << 20, 1 << 20}),
+	}
+	for _, k := range m.Readers {
+		m.Routes = append(m.Routes, k.route())
+	}
+	if rng.IntN(2) == 0 {
+		m.RetryLevels[3] = longestWait
+	}
+	if limitComesLater := m.has(changeLimit) && !m.OnDisk && rng.IntN(2) == 0; limitComesLater {
+		m.Limit = 0
+	}
+	if hasManyMessages := slices.Max(m.Bodies) < 4<<10; hasManyMessages { // their retries would take most of the run time
+		m.RetryIn = time.Minute
+	}
+	if rng.IntN(8) == 0 {
+		m.RetentionBytes = smallLimit / 4
+	}
+	return m
+}
+
+func (m *fullMix) has(f fullFault) bool { return slices.Contains(m.Faults, f) }
+
+// drawReaders returns one or two groups. Every message has a reader.
+func drawReaders(rng *rand.Rand) []readerKind {
+	ofTopic := []readerKind{pullReader, pullReader, pullReader, popReader, popReader, popReader, orderlyReader, orderlyPopReader}
+	first := pick(rng, slices.Concat(ofTopic, []readerKind{liteReader, liteReader, liteReader, lightReader}))
+	if rng.IntN(3) > 0 {
+		return []readerKind{first}
+	}
+	return []readerKind{first, pick(rng, append(ofTopic, first, first))}
+}
+
+// drawBodies rarely returns only tiny bodies, because it takes so many to fill a broker.
+func drawBodies(rng *rand.Rand) []int {
+	switch n := rng.IntN(100); {
+	case n == 0:
+		return []int{1}
+	case n < 3:
+		return []int{256}
+	case n < 12:
+		return []int{2500}
+	case n < 27:
+		return append(someOf(rng, 2, 1, 20<<10, 128<<10, 1<<20), largestBody)
+	default:
+		return append(someOf(rng, 4, 1, 256, 2500, 8<<10, 512<<10), pick(rng, []int{20 << 10, 40 << 10, 128 << 10}))
+	}
+}
+
+// someOf keeps each item with a probability of 1 in n, and at least one.
+func someOf[T any](rng *rand.Rand, n int, items ...T) []T {
+	kept := slices.DeleteFunc(slices.Clone(items), func(T) bool { return rng.IntN(n) > 0 })
+	if len(kept) == 0 {
+		return []T{pick(rng, items)}
+	}
+	return kept
+}

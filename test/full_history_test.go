@@ -1,0 +1,413 @@
+package pocketmq_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+)
+
+// The promises of a full broker, in virtual time.
+const (
+	// drainTime is the time without faults in which every message is finished. It includes longestWait.
+	drainTime = 15 * time.Minute
+	// refillTime is the time after that in which the directory returns below its limit, and takes a new backlog.
+	refillTime = 2 * time.Minute
+	// refusalTime is how long a broker may refuse sends while only a few messages wait.
+	refusalTime = 10 * time.Second
+)
+
+// TestFullBrokerHistories checks that one Durable broker with a small limit delivers and frees
+// whatever it accepts. Each seed draws a fullMix, runs its operations, and ends without faults.
+//
+// Throughout, no message is lost, the directory stays within its limit, a few waiting messages
+// do not stop sends, and a dead letter does not return to its handler.
+func TestFullBrokerHistories(t *testing.T) {
+	t.Parallel()
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(12, 100)), func(t *testing.T, rec *testenv.Run) {
+		h := newFullHistory(t, rec)
+		h.fill()
+		for _, operation := range h.drawOperations() {
+			operation()
+			h.sleep(pick(h.rng, []time.Duration{0, time.Second, 12 * time.Second}))
+		}
+		h.drain()
+		h.refill()
+		check(t, h.c)
+	})
+}
+
+// fullHistory is one run. Only the test's goroutine operates and sends.
+type fullHistory struct {
+	t   *testing.T
+	rec *testenv.Run
+	rng *rand.Rand
+	mix fullMix
+	dir string
+	c   *pocketmq.Cluster
+	p   *pocketmq.Producer
+
+	limit    int64        // MaxBytes, or the size of the disk; 0 = none
+	bounded  bool         // the directory must stay within limit
+	taken    atomic.Int64 // of the disk, by another program
+	measured int64        // the log's end when the directory was last measured
+	refusal  error        // the last ErrDiskFull
+
+	mu        sync.Mutex // guards what follows, and the groups' models
+	groups    []*fullGroup
+	messages  []fullMessage // by Message.Flag
+	decides   bool          // checks decide the open transactions
+	violation string        // the first that a callback has seen
+}
+
+func newFullHistory(t *testing.T, rec *testenv.Run) *fullHistory {
+	h := &fullHistory{t: t, rec: rec, rng: rand.New(rand.NewPCG(rec.Seed, 0)), dir: t.TempDir(), bounded: true}
+	h.mix = drawFullMix(h.rng)
+	h.limit = h.mix.Limit
+	rec.Op("mix %+v", h.mix)
+	for i, kind := range h.mix.Readers {
+		h.groups = append(h.groups, newFullGroup(fmt.Sprint("g", i), kind))
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(h.describe())
+		}
+		if h.c != nil {
+			assert.NoError(t, h.c.Close())
+		}
+	})
+	h.start()
+	h.startGroups() // which begins their subscriptions
+	h.sleep(time.Second)
+	return h
+}
+
+// drawOperations returns every fault of the mix and up to two more operations, in random order.
+func (h *fullHistory) drawOperations() (operations []func()) {
+	byFault := map[fullFault]func(){
+		failAll:      h.outage,
+		failOne:      h.sendFailing,
+		stopGroups:   h.toggleGroup,
+		killBroker:   h.kill,
+		changeLimit:  h.restartWithNewLimit,
+		passWaiting:  h.passWaitingMessages,
+		clearLetters: h.deleteDeadLetters,
+	}
+	if h.mix.OnDisk {
+		byFault[changeLimit] = h.shareDisk
+	}
+	more := []func(){h.fill, h.sendSome}
+	for _, f := range h.mix.Faults {
+		operations = append(operations, byFault[f])
+		if f != passWaiting { // it is slow
+			more = append(more, byFault[f])
+		}
+	}
+	for range h.rng.IntN(3) {
+		operations = append(operations, pick(h.rng, more))
+	}
+	h.rng.Shuffle(len(operations), reflect.Swapper(operations))
+	return operations
+}
+
+func (h *fullHistory) start() {
+	broker := pocketmq.BrokerConfig{MaxBytes: h.limit, RetentionBytes: h.mix.RetentionBytes, TransactionMaxChecks: 1 << 20}
+	if size := h.limit; h.mix.OnDisk {
+		broker.MaxBytes = 0
+		broker.MinFreeBytes = size / 6 // the default on a real disk of this size
+		broker.CommitLogFileSize = size / 64
+		broker.FreeBytes = func(dir string) (int64, error) { return max(size-h.taken.Load()-diskUsage(dir), 0), nil }
+	}
+	timings := pocketmq.Timings{
+		DelayLevels: fullDelayLevels, RetryLevels: h.mix.RetryLevels, OrderlySuspend: 5 * time.Second,
+		TransactionScan: 20 * time.Second, TransactionImmunity: 20 * time.Second,
+	}
+	c, err := startCluster(h.t.Context(), h.t, pocketmq.ClusterConfig{
+		Dir: h.dir, Durable: true, Topics: map[string]int{"T": 2}, Groups: pair(0, broker),
+		Timings: timings, Logger: h.rec.Logger(), OnEvent: h.onEvent,
+	})
+	require.NoError(h.t, err)
+	h.c = c
+	h.p = producer(h.t, c, pocketmq.ProducerConfig{
+		Retries: pocketmq.NoRetries, CompressOver: -1, CheckTransaction: h.checkTransaction,
+	})
+}
+
+func (h *fullHistory) onEvent(e pocketmq.Event) {
+	switch e.(type) {
+	case pocketmq.UnconsumedDeleted, pocketmq.TransactionDiscarded:
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.violateLocked("messages are lost: %T%+v", e, e)
+	}
+}
+
+func (h *fullHistory) violateLocked(format string, args ...any) {
+	if h.violation == "" {
+		h.violation = fmt.Sprintf(format, args...)
+		h.rec.Op("violation: %s", h.violation)
+	}
+}
+
+// room returns the limit, or the usual one while there is none.
+func (h *fullHistory) room() int64 { return cmp.Or(h.limit, smallLimit) }
+
+func (h *fullHistory) size() int64 { return diskUsage(filepath.Join(h.dir, "broker-a-0")) }
+
+// diskUsage returns the size of a directory in whole blocks, as a disk counts it.
+func diskUsage(dir string) (bytes int64) {
+	const block = 4 << 10
+	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+		if err != nil { // retention has removed it
+			return nil
+		}
+		if e.IsDir() {
+			bytes += block
+		} else if info, err := e.Info(); err == nil {
+			bytes += (info.Size() + block - 1) / block * block
+		}
+		return nil
+	})
+	return bytes
+}
+
+// sleep checks the invariants while time passes.
+func (h *fullHistory) sleep(d time.Duration) {
+	const step = 5 * time.Second
+	for ; d > step; d -= step {
+		time.Sleep(step)
+		h.checkInvariants()
+	}
+	time.Sleep(d)
+	h.checkInvariants()
+}
+
+// within reports whether a condition becomes true before a deadline.
+func (h *fullHistory) within(deadline time.Time, holds func() bool) bool {
+	for !holds() {
+		if !time.Now().Before(deadline) {
+			return false
+		}
+		h.sleep(5 * time.Second)
+	}
+	return true
+}
+
+func (h *fullHistory) checkInvariants() {
+	synctest.Wait()
+	h.mu.Lock()
+	violation := h.violation
+	h.mu.Unlock()
+	if violation != "" {
+		h.t.Fatal(violation)
+	}
+	written := h.c.Broker("broker-a", 0).Status().WrittenPosition
+	hasGrown := written != h.measured // measuring an idle broker would take most of the run time
+	h.measured = written
+	if hasGrown && h.bounded && h.limit > 0 {
+		if size := h.size(); size > h.limit {
+			h.t.Fatalf("the directory has outgrown its limit: %d of %d bytes", size, h.limit)
+		}
+	}
+}
+
+// outage fails every handler for a while. It often begins with a full broker.
+func (h *fullHistory) outage() {
+	if h.rng.IntN(3) > 0 {
+		h.stopGroups()
+		h.fill()
+	}
+	failure := pick(h.rng, h.mix.Failures)
+	d := pick(h.rng, []time.Duration{30 * time.Second, 3 * time.Minute, 3 * time.Minute})
+	h.rec.Op("all handlers return %s for %v", failure, d)
+	h.setFailure(failure)
+	h.startGroups()
+	h.sleep(d / 2)
+	if h.rng.IntN(2) == 0 {
+		h.sendUntilRefused()
+	}
+	if h.mix.has(killBroker) && h.rng.IntN(2) == 0 {
+		h.kill()
+	}
+	h.sleep(d / 2)
+	h.rec.Op("the outage ends")
+	h.setFailure("")
+}
+
+// kill leaves the clients running.
+func (h *fullHistory) kill() {
+	h.rec.Op("kill the broker")
+	h.allowRepeats(h.groups...)
+	require.NoError(h.t, h.c.Kill("broker-a", 0))
+	time.Sleep(pick(h.rng, []time.Duration{0, 2 * time.Second, 40 * time.Second}))
+	require.NoError(h.t, h.c.Restart(h.t.Context(), "broker-a", 0))
+	h.allowRepeats(h.groups...)
+	h.sleep(2 * time.Second)
+}
+
+// restartWithNewLimit adds, lowers or raises MaxBytes.
+func (h *fullHistory) restartWithNewLimit() {
+	old := h.limit
+	limit := int64(smallLimit)
+	if old == smallLimit {
+		limit = pick(h.rng, []int64{5 << 20, 8 << 20})
+	}
+	killed := h.mix.has(killBroker) && h.rng.IntN(2) == 0
+	if killed {
+		require.NoError(h.t, h.c.Kill("broker-a", 0))
+	}
+	running := slices.DeleteFunc(slices.Clone(h.groups), func(g *fullGroup) bool { return g.consumer == nil })
+	h.stopGroups()
+	require.NoError(h.t, h.c.Close())
+
+	// A backlog that was admitted under a higher limit may need more room than it takes now.
+	size := h.size()
+	wasAdmitted := h.bounded && old > 0 && old <= limit
+	h.limit = limit
+	h.bounded = wasAdmitted || size <= limit/3
+	h.rec.Op("restart with a limit of %d KiB and a directory of %d KiB, killed: %v", limit>>10, size>>10, killed)
+	h.start()
+	for _, g := range running {
+		h.startGroup(g)
+	}
+}
+
+// shareDisk lets another program take free space, or give it back.
+func (h *fullHistory) shareDisk() {
+	if h.taken.Swap(0) > 0 {
+		h.rec.Op("another program gives the disk back")
+		return
+	}
+	free := max(h.limit-h.size(), 0)
+	h.taken.Store(free * pick(h.rng, []int64{50, 90, 100}) / 100)
+	h.rec.Op("another program takes %d of %d free KiB", h.taken.Load()>>10, free>>10)
+}
+
+// passWaitingMessages sends more than the limit past a few messages that wait. The consumers keep up.
+func (h *fullHistory) passWaitingMessages() {
+	h.drain()
+	h.awaitRoom(time.Now().Add(refillTime))
+	h.setDecides(false)
+	waiting := someOf(h.rng, 4, atOnce, atOnce, afterLevel, afterTimer, inOpenTransaction)
+	failure := pick(h.rng, []handlerFailure{plainFailure, plainFailure, retryInFailure})
+	h.rec.Op("send past waiting messages: %q; one that is visible at once gets %s", waiting, failure)
+	for _, timing := range waiting {
+		m := fullMessage{size: 100, route: h.mix.Routes[0], timing: timing, waitsLong: true}
+		if timing == atOnce {
+			m.failure = failure
+		}
+		h.sendSoon(m)
+	}
+	const perSecond = 100 // a part of the limit that leaves time for commits and retention
+	for range perSecond * 5 / 4 {
+		h.sendSoon(fullMessage{size: int(h.limit / perSecond), route: pick(h.rng, h.mix.Routes), timing: atOnce})
+		time.Sleep(time.Second)
+	}
+	h.checkInvariants()
+}
+
+// sendSoon repeats a refused send for at most refusalTime.
+func (h *fullHistory) sendSoon(m fullMessage) {
+	for began := time.Now(); !h.send(m, 1); h.sleep(time.Second) {
+		if time.Since(began) >= refusalTime {
+			h.t.Fatalf("sends are refused for %v, although only a few messages wait", refusalTime)
+		}
+	}
+}
+
+// drain ends all faults, and expects every group to finish every message. A lowered limit stays.
+func (h *fullHistory) drain() {
+	if h.limit == 0 {
+		h.restartWithNewLimit()
+	}
+	h.rec.Op("all faults end")
+	began := time.Now()
+	h.taken.Store(0)
+	h.endFailures()
+	h.setDecides(true)
+	h.startGroups()
+	finished := h.within(began.Add(drainTime), func() bool {
+		h.deleteDeadLetters()
+		return h.handledAll() && h.brokerAgrees()
+	})
+	if !finished {
+		h.t.Fatalf("messages are unfinished after %v without faults", drainTime)
+	}
+	h.deleteDeadLetters()
+	h.rec.Op("all is finished after %v", time.Since(began))
+}
+
+// brokerAgrees reports whether the broker has stored every outcome.
+func (h *fullHistory) brokerAgrees() bool {
+	status := h.c.Broker("broker-a", 0).Status()
+	if status.OpenTransactions > 0 || status.PendingTimers > 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(h.t.Context(), time.Second)
+	defer cancel()
+	return !slices.ContainsFunc(h.groups, func(g *fullGroup) bool { return h.c.WaitConsumed(ctx, g.name) != nil })
+}
+
+// awaitRoom expects a drained broker to be within its limit, and to accept a send.
+func (h *fullHistory) awaitRoom(deadline time.Time) {
+	if !h.within(deadline, func() bool { return h.size() <= h.limit }) {
+		h.t.Fatalf("the directory is above its limit %v after all was finished", refillTime)
+	}
+	probe := fullMessage{size: 100, route: h.mix.Routes[0], timing: atOnce}
+	if !h.within(deadline, func() bool { return h.send(probe, 1) }) {
+		h.t.Fatalf("sends are refused %v after all was finished", refillTime)
+	}
+	h.bounded = true
+}
+
+// refill expects a drained broker to take a new backlog.
+func (h *fullHistory) refill() {
+	deadline := time.Now().Add(refillTime)
+	h.awaitRoom(deadline)
+	h.stopGroups()
+	m := fullMessage{size: 32 << 10, route: h.mix.Routes[0], timing: atOnce}
+	wanted := h.limit / 2
+	if m.route != plainRoute { // it may take a second copy
+		wanted /= 2
+	}
+	h.rec.Op("send a new backlog of %d KiB", wanted>>10)
+	for sent := int64(0); sent < wanted; sent += int64(m.size) {
+		if !h.within(deadline, func() bool { return h.send(m, 1) }) {
+			h.t.Fatalf("only %d of %d KiB fit %v after all was finished", sent>>10, wanted>>10, refillTime)
+		}
+	}
+	h.checkInvariants()
+}
+
+// describe explains a failure.
+func (h *fullHistory) describe() string {
+	text := fmt.Sprintf("mix: %+v\ndirectory: %d KiB, limit: %d KiB, taken by another program: %d KiB\nlast refusal: %v",
+		h.mix, h.size()>>10, h.limit>>10, h.taken.Load()>>10, h.refusal)
+	if h.c == nil {
+		return text
+	}
+	if b := h.c.Broker("broker-a", 0); b != nil {
+		s := b.Status()
+		text += fmt.Sprintf("\nlog: %d to %d, pinned at %d by %q; %d timers, %d open transactions; kept: %+v",
+			s.MinPosition, s.WrittenPosition, s.PinnedPosition, s.PinnedBy, s.PendingTimers, s.OpenTransactions, s.Kept[:min(len(s.Kept), 4)])
+	}
+	for _, g := range h.groups {
+		text += "\n" + h.describeGroup(g)
+	}
+	return text
+}
