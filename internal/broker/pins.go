@@ -31,9 +31,12 @@ func (b *Broker) pins() iter.Seq2[int64, int64] {
 
 // movePins is the store's hook of that name. A copy after its topic's deletion would reopen a message.
 func (b *Broker) movePins(ctx context.Context, upTo int64) error {
-	var moveErr error
-	err := b.meta.BetweenDeletions(ctx, func() { moveErr = b.moveWaiting(ctx, upTo) })
-	return cmp.Or(err, moveErr)
+	// Otherwise it could wait for a frozen service, and so block the snapshot that a handover needs.
+	return b.compact.Unfrozen(ctx, func() error {
+		var moveErr error
+		err := b.meta.BetweenDeletions(ctx, func() { moveErr = b.moveWaiting(ctx, upTo) })
+		return cmp.Or(err, moveErr)
+	})
 }
 
 func (b *Broker) moveWaiting(ctx context.Context, upTo int64) error {

@@ -84,6 +84,15 @@ func (s *Service) Freeze(ctx context.Context) (thaw func(), err error) {
 // Stop implements replication.MasterService.
 func (s *Service) Stop() {}
 
+// Unfrozen runs f, which appends for a step of the store's cleaner. A handover waits for it.
+func (s *Service) Unfrozen(ctx context.Context, f func() error) error {
+	if err := s.writing.LockContext(ctx); err != nil {
+		return err
+	}
+	defer s.writing.Unlock()
+	return f()
+}
+
 // Due is the store's CompactionDue hook.
 func (s *Service) Due(wanted store.Deletion) {
 	if s.Replica.Role().Master {
