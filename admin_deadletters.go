@@ -33,7 +33,8 @@ func (a *Admin) ResendDeadLetter(ctx context.Context, m *MessageExt) error {
 // ResendDeadLetter; ErrNotFound for an unknown ID, before anything is resent.
 //
 // A resend stores a copy, so a full broker resends only a part and returns ErrDiskFull. Call it
-// again later: room returns some seconds after that part is consumed. A resent message keeps its
+// again later: room returns some seconds after that part is consumed. The first parts are small, and
+// dead letters that have waited for space are added meanwhile. A resent message keeps its
 // ReconsumeTimes, to which the resend adds one. If it had used all attempts, it gets one more.
 func (a *Admin) ResendDeadLetters(ctx context.Context, group string, ids []string) ([]string, error) {
 	return a.resolveDeadLetters(ctx, "resend", group, ids, admin.Resolution{Resend: true})

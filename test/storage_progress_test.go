@@ -279,7 +279,10 @@ func TestResendingDrainsABacklogWhoseDeadLettersDoNotFit(t *testing.T) {
 
 // putSoon writes a value of table KV, or a tombstone, and repeats a refused send for a minute.
 func (r *limitRig) putSoon(key int, value []byte) (err error) {
-	m := &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprint(key)}, Body: value, Tombstone: value == nil}
+	m := &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprint(key)}, Body: value}
+	if value == nil {
+		m.Body, m.Tombstone = []byte("-"), true // as Table.Delete sends it
+	}
 	for range 60 {
 		if _, err = r.p.Send(r.t.Context(), m); err == nil {
 			break

@@ -17,6 +17,8 @@ const (
 	NameBytes = 400
 	// The size of a backlog is estimated from this many runs of messages.
 	sampleRuns, sampleRun = 4, 8
+	// maxCountedBytes ends the count of the values that await their compaction.
+	maxCountedBytes = 1 << 30
 	// whyFullRest is the multiple of its duration for which a result of WhyFull lasts at least.
 	whyFullRest = 20
 )
@@ -43,7 +45,7 @@ type holder struct {
 const deadLetterRemedy = "resend or delete them (Admin.ResendAndDeleteDeadLetters, Admin.DeleteDeadLetters)"
 
 func (h holder) String() string {
-	return fmt.Sprintf("; %s: %s to free about %d KiB", h.what, h.remedy, max(h.bytes>>10, 1))
+	return fmt.Sprintf("; %s: %s to free at most about %d KiB", h.what, h.remedy, max(h.bytes>>10, 1))
 }
 
 func compareHolders(a, b holder) int {
@@ -168,7 +170,8 @@ func (p *Policy) queueHolders() (list []holder) {
 	if compacted := st.CompactedQueues(); len(compacted) > 0 {
 		length := func(q store.QueueID) int64 { return st.MaxOffset(q.Topic, q.ID) - st.MinOffset(q.Topic, q.ID) }
 		longest := slices.MaxFunc(compacted, func(a, b store.QueueID) int { return cmp.Compare(length(a), length(b)) })
-		if bytes := st.CompactedBytes(); bytes > 0 {
+		recent, _ := st.UncompactedBytes(st.Positions().Dispatched, maxCountedBytes) // after an error the others suffice
+		if bytes := st.CompactedBytes() + recent; bytes > 0 {
 			what := fmt.Sprintf("compacted topics such as %s keep their latest values", longest.Topic)
 			list = append(list, holder{what, "delete keys (Table.Delete), or the topic (Admin.DeleteTopic)", bytes})
 		}

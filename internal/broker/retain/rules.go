@@ -80,7 +80,8 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		add(q, rule)
 	}
 	for k, from := range p.Pops.InUse() {
-		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from)
+		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
+		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, max(from, committed))
 	}
 	var expired []reader
 	if p.Meta.KeepsUnconsumed() {

@@ -158,7 +158,7 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	purpose := store.ForMessage
 	if message.IsRetryTopic(q.Topic) && q.ReconsumeTimes > 0 { // in place of a send-back
 		purpose = store.ForOutcome
-	} else if topics.IsCompacted(topic.Attributes) && !q.Batch && len(q.Body) == 0 { // a tombstone, which releases its key's value
+	} else if topics.IsCompacted(topic.Attributes) && !q.Batch && (len(q.Body) == 0 || isTombstone(q.Properties)) { // it releases its key's value
 		purpose = store.ForReplacement
 	}
 	at, err := h.Replica.Append(ctx, batch, replication.Options{Wait: opts.wait, Purpose: purpose, Callers: callers})
