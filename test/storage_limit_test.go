@@ -175,7 +175,7 @@ func TestRetriesAtMaxBytesDoNotStopTheConsumer(t *testing.T) {
 				var handled atomic.Int64
 				co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: tc.pop,
 					Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
-						if m.ReconsumeTimes < 3 {
+						if m.ReconsumeTimes < testenv.Size(1, 3) {
 							return tc.retry(m)
 						}
 						handled.Add(1)
