@@ -152,8 +152,9 @@ func (g *diskGuard) beginMeasurement() *diskProbe {
 	seen := g.dispatched()
 	g.ledger.beginMeasurement(g.nextPosition())
 	probe := &diskProbe{begun: time.Now(), seen: seen, awaited: g.awaited.Swap(nil)}
-	if f := g.log.Active(); f != nil {
-		probe.written = f.Header.Bytes + f.Bytes()
+	if files := g.log.Files(); len(files) > 0 {
+		last := files[len(files)-1]
+		probe.written = last.Header.Bytes + last.Bytes()
 	}
 	return probe
 }
