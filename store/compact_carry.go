@@ -223,6 +223,7 @@ func (c *carrier) move(needs []need, upTo int64, why DeletionReason) (errs error
 		return errors.Join(errs, err)
 	}
 	errs = errors.Join(errs, c.retention.admit(&removal{why: why, rules: c.retention.rules(), below: below}))
+	c.retention.reportGaps(needs, upTo, floors, why)
 	for _, e := range needs {
 		floor, copied := floors[e.q]
 		from := max(e.from, e.q.Readable().Min)
@@ -259,8 +260,10 @@ func (c *carrier) copy(e need, upTo int64) (floor int64, err error) {
 	if err := c.reader.eachUnitAt(e.q, e.listed(at, floor), keep); err != nil {
 		return 0, err
 	}
-	if err := c.reader.eachUnitIn(e.q, max(at, e.sparseTo), floor, keep); err != nil {
-		return 0, err
+	for _, part := range e.allowed(max(at, e.sparseTo), floor) {
+		if err := c.reader.eachUnitIn(e.q, part.Min, part.Max, keep); err != nil {
+			return 0, err
+		}
 	}
 	return floor, c.runFor(e.q).copyAll(c.ctx, kept)
 }

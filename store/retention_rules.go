@@ -24,6 +24,10 @@ type Rule struct {
 	// the others behind, so the queue gets gaps.
 	SparseTo int64
 	Needed   []int64
+	// Within, if not nil, limits Hold to these ranges of offsets, which are sorted and disjoint. The
+	// records between them follow the retention, and Config.Removed reports the gaps that they leave.
+	// It has no effect on a compacted queue.
+	Within []Range
 }
 
 func (r Rule) heldFrom() int64 {
@@ -65,18 +69,23 @@ type need struct {
 	from, pin int64 // first offset; lowest position
 	sparseTo  int64 // below it, only these offsets are copied:
 	needed    []int64
+	within    []Range // if not nil, no other offset is copied
 }
 
 func (e need) includes(offset int64) bool {
 	_, found := slices.BinarySearch(e.needed, offset)
-	return found || offset >= e.sparseTo
+	return (found || offset >= e.sparseTo) && e.allows(offset)
 }
 
 // listed returns the offsets of a range that are needed singly.
 func (e need) listed(first, end int64) []int64 {
 	low, _ := slices.BinarySearch(e.needed, first)
 	high, _ := slices.BinarySearch(e.needed, min(end, e.sparseTo))
-	return e.needed[low:max(low, high)]
+	offsets := e.needed[low:max(low, high)]
+	if e.within == nil {
+		return offsets
+	}
+	return slices.DeleteFunc(slices.Clone(offsets), func(offset int64) bool { return !e.allows(offset) })
 }
 
 // ruledQueues returns the queues to which a Rule applies. The owner of the store keeps the
@@ -95,6 +104,9 @@ func (rt *retention) needs(queues []*consumequeue.Queue, rules map[QueueID]Rule,
 		rule := rules[QueueID(q.Key)]
 		if e.from, err = rt.keptFrom(q, rule, why); err == nil {
 			e.pin, err = q.PinFrom(rt.extents, e.from)
+		}
+		if err == nil && rule.Hold && rule.Within != nil {
+			e.within, err = rt.withinFor(q, rule, why)
 		}
 		if err == nil && rule.Hold && rule.SparseTo > rule.From {
 			e.needed, rule.From = rule.Needed, rule.SparseTo

@@ -37,6 +37,7 @@ type runCache map[runKey][]run
 type runKey struct {
 	q        *consumequeue.Queue
 	consumed bool // the range precedes the live records
+	part     int  // of need.allowed
 }
 
 // run is consecutive original records of a queue in one log file.
@@ -128,7 +129,7 @@ func (c *counting) addConsumed(rules map[QueueID]Rule) error {
 			continue
 		}
 		part, stored := q.SparseFrom(0, 0)
-		err := c.eachRun(runKey{q, true}, part.End, min(rule.From, stored.Max), func(r run) {
+		err := c.eachRun(runKey{q: q, consumed: true}, part.End, min(rule.From, stored.Max), func(r run) {
 			c.fileOf(r.position).consumed += r.copies.total() + (r.end-r.first)*firstCopyBytes
 		})
 		if err = c.queues.UnlessDropped(q, err); err != nil {
@@ -193,8 +194,10 @@ func (c *counting) addQueue(e need) error {
 	if err := c.reader.eachUnitAt(e.q, e.listed(first, dense), qc.addUnit); err != nil {
 		return err
 	}
-	if err := c.eachRun(runKey{q: e.q}, dense, stored.Max, qc.addRun); err != nil {
-		return err
+	for i, part := range e.allowed(dense, stored.Max) {
+		if err := c.eachRun(runKey{q: e.q, part: i}, part.Min, part.Max, qc.addRun); err != nil {
+			return err
+		}
 	}
 	c.checkpoint += queueBytes(len(e.q.Key.Topic), stored.Max)
 	if isLight(e.q.Key) && e.from == 0 {
