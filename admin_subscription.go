@@ -20,7 +20,8 @@ type Subscription struct {
 	Declared     bool  // by CreateSubscription or a config; it does not expire
 	// Unused is how long the group's consumers have run since one of them read the topic, counted in steps.
 	Unused time.Duration
-	// Expired means that Unused has reached the retention time. The backlog is no longer kept.
+	// Expired means that Unused has reached the retention time. Only the durable messages that
+	// were stored until then are still kept.
 	Expired bool
 }
 

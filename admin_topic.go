@@ -110,7 +110,8 @@ type BrokerData struct {
 // CreateTopic creates or updates a topic on every master, or on the broker groups in
 // t.Brokers. The topic is routable on return. Lowering ReadQueues hides the messages of
 // the removed queues until it is raised again, so a PocketMQ broker refuses that with
-// ErrIllegalOperation while a consumer group has a backlog there.
+// ErrIllegalOperation while a consumer group has a backlog there. If they hold other durable
+// messages, it lowers only WriteQueues and warns: repeat the call once those are consumed.
 //
 // The order configuration is written to every name server after the brokers are
 // updated. Without t.Order it is removed before. With t.Brokers, only those groups'

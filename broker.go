@@ -75,6 +75,9 @@ type BrokerConfig struct {
 	//
 	// A topic that only broadcasting groups read has no Subscription, so give it a retention of its own.
 	// A compacted topic is still compacted.
+	//
+	// Dir remembers the setting. A later start without it warns, and keeps the stored messages, with their
+	// retries and dead letters, until they are consumed. Only its new messages follow its own config.
 	Durable bool
 
 	Flush FlushMode // when a send is acknowledged [AsyncFlush] (flushDiskType)

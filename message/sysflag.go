@@ -17,7 +17,7 @@ const (
 	// and 0x200 is Zstandard. Old producers send 0, which also means zlib.
 	FlagCompressionMask int32 = 0x700
 
-	// PocketMQ's own bits, which only its brokers set.
+	// PocketMQ's own bits, which only its brokers set. They also use 1 << 28.
 	FlagLightQueues int32 = 1 << 29 // the record is also in the light queues that it lists
 	FlagCompacted   int32 = 1 << 30 // the message was sent to a compacted topic
 )

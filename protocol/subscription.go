@@ -13,7 +13,7 @@ type SubscriptionState string
 const (
 	SubscriptionActive   SubscriptionState = "active"   // begun by a consumer or a commit
 	SubscriptionDeclared SubscriptionState = "declared" // by an operator; it never expires
-	SubscriptionExpired  SubscriptionState = "expired"  // it keeps nothing, but the deletion of its backlog is reported
+	SubscriptionExpired  SubscriptionState = "expired"  // it keeps only earlier durable messages; other deletions are reported
 	SubscriptionDeleted  SubscriptionState = "deleted"  // by an operator
 )
 

@@ -49,6 +49,7 @@ func WithoutGo(text string) string {
 		{"with AsyncReplication", "with brokerRole=ASYNC_MASTER"},
 		{"SyncFlush from", "flushDiskType=SYNC_FLUSH from"},
 		{"BrokerConfig.KeepUnconsumed", "pocketmq.keepUnconsumed"},
+		{"set Durable", "set pocketmq.durable"},
 		{"set KeepUnconsumed", "set pocketmq.keepUnconsumed"},
 		{"raise RetentionBytes", "raise pocketmq.retentionBytes"},
 		{"BrokerConfig.MaxBytes", "pocketmq.maxBytes"},

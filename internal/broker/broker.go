@@ -164,6 +164,9 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	if err := b.meta.RequireFormat(); err != nil { // on a full disk, consumers must still drain it
 		env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err)
 	}
+	if err := b.meta.SaveMark(); err != nil { // likewise
+		env.Log.Error("the setting Durable is not recorded yet: do not start the directory without it", "err", err)
+	}
 	started := make(chan struct{})
 	defer close(started)
 	if err := b.replica.Start(ctx, b.addr, b.roleHooks(started)); err != nil {
@@ -188,6 +191,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
 	b.every(cfg.PersistInterval, b.recordMaintainer())
+	b.watchDurable()
 	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil
 }

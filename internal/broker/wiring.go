@@ -96,6 +96,9 @@ func (b *Broker) openStorage() (err error) {
 		}
 	}
 	b.disk.Within = cfg.Dir
+	b.cfg.Metadata.FS = &b.disk
+	b.cfg.Metadata.Mark = metadata.OpenDurableMark(b.cfg.Metadata)
+	cfg.ReplicateInReserve = cfg.ReplicateInReserve || b.cfg.Metadata.Mark.Any()
 	state, stateErr := replication.LoadState(cfg.Dir, cfg.Throwaway, &b.disk, b.env.Log)
 	if stateErr == nil {
 		// Without failover, opening the store would dispatch unconfirmed records.
@@ -118,7 +121,7 @@ func (b *Broker) openStorage() (err error) {
 func (b *Broker) wireCore() error {
 	cfg := &b.cfg
 	b.catchUp = catchup.New(b.env, cfg.CatchUp)
-	cfg.Metadata.Failover, cfg.Metadata.FS, cfg.Metadata.Elsewhere = cfg.Store.Confirming, &b.disk, b.catchUp.LookUp
+	cfg.Metadata.Failover, cfg.Metadata.Elsewhere = cfg.Store.Confirming, b.catchUp.LookUp
 	tables, err := metadata.OpenTables(b.env, cfg.Metadata)
 	if err != nil {
 		return err
@@ -200,7 +203,7 @@ func (b *Broker) wireFeatures() {
 	b.retention.Full = func() { b.lite.Wake() }
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Events: cfg.Events,
-		Sources: b.currentSources, Paused: b.gate.Paused, Popped: b.popState.Progress,
+		Sources: b.currentSources, Paused: b.gate.Paused, Popped: b.popState.Progress, HasDurable: b.retention.StoresDurable,
 		Lite: subscribers.New(func(k subscribers.Key) { b.pop.WakeLite(k) }),
 	}
 	b.pop = pop.New(b.mux, pop.Config{
@@ -224,8 +227,8 @@ func (b *Broker) wireFeatures() {
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
 		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats, Registered: b.registrar.Registered,
-		CheckBinding: b.lite.CheckBinding,
-		Addr:         b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner,
+		CheckBinding: b.lite.CheckBinding, KeepsDurableIn: b.retention.KeepsDurableIn,
+		Addr: b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner,
 		Backlog: b.Backlog, Kept: b.retention.Describe, MaxBytes: cfg.Store.MaxBytes,
 		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite), IsDeleted: deleted.Has, FirstUndeleted: deleted.First, Snapshots: &b.snapshots,
 	})

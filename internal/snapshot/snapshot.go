@@ -24,6 +24,8 @@ type Snapshot struct {
 	Own     []protocol.OwnOffset
 	// TopicRevision and GroupRevision are those of the tables, also if these are omitted.
 	TopicRevision, GroupRevision int64
+	// DurableUntil is the content of config/durable.json.
+	DurableUntil int64 `json:",omitempty"`
 	// Position is at or after every record that the tables reflect. It is 0 from RocketMQ.
 	Position int64 `json:"-"`
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Handlers holds the broker parts that the admin commands use.
@@ -42,6 +43,7 @@ type Handlers struct {
 	// in between. Every administrative change of offsets goes through it.
 	ForgetPopped   func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error
 	CheckBinding   func(ctx context.Context, group, parent string) error // see litetopics.Service
+	KeepsDurableIn func(func(store.QueueID) bool) bool                   // see retain.Policy
 	Backlog        func() stats.Backlog
 	IsDeleted      func(record []byte) bool            // see pop.Deleted
 	FirstUndeleted func(topic string, queue int) int64 // likewise

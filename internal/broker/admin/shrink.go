@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // memberTimeout limits the query of a broadcasting member's offsets.
@@ -27,11 +28,35 @@ func (r removal) refuse(format string, args ...any) error {
 	return protocol.Errorf(protocol.IllegalOperation, "topic %s can't go from %d to %d read queues: "+format, append([]any{r.topic, r.from, r.to}, args...)...)
 }
 
+// guardRemovedQueues is checkRemovedQueues, but leaves the read queues in c as they are if the check
+// would give up durable messages. The topic is then marked as draining, so that the same request
+// is not refused once a group has subscribed.
+func (h *Handlers) guardRemovedQueues(c *protocol.TopicConfig) error {
+	old, _ := h.Meta.Topics.Get(c.Name)
+	had, draining := h.Meta.BacklogQueues(c.Name), topics.IsDraining(old.Attributes)
+	shrinks := 0 < c.ReadQueues && c.ReadQueues < had
+	isRemoved := func(q store.QueueID) bool { return q.Topic == c.Name && q.ID >= c.ReadQueues }
+	keeps := shrinks && h.KeepsDurableIn(isRemoved)
+	refusal := h.checkRemovedQueues(*c, keeps)
+	switch {
+	case refusal != nil && !(shrinks && draining):
+		return refusal
+	case refusal != nil || keeps:
+		h.Env.Log.Warn("a topic keeps its read queues, because they hold durable messages: consume those, and repeat the change",
+			"topic", c.Name, "readQueues", had, "requested", c.ReadQueues)
+		c.ReadQueues = had
+		c.Attributes = topics.WithDraining(c.Attributes, true)
+	case draining && c.ReadQueues <= c.WriteQueues:
+		c.Attributes = topics.WithDraining(c.Attributes, false)
+	}
+	return nil
+}
+
 // checkRemovedQueues refuses to lower a topic's read queues while a consumer has a backlog
-// in those that go. Messages without a known consumer only cause a warning.
+// in those that go. Messages without a known consumer only cause a warning, unless they are kept.
 //
 // Differs: RocketMQ makes the backlog unreadable.
-func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
+func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig, kept bool) error {
 	old, _ := h.Meta.Topics.Get(c.Name)
 	r := removal{c.Name, old.ReadQueues, c.ReadQueues}
 	if c.ReadQueues > 0 {
@@ -58,7 +83,7 @@ func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 			readers = append(readers, s.Group)
 		}
 	}
-	if len(readers) == 0 {
+	if len(readers) == 0 && !kept {
 		h.Env.Log.Warn("removed queues hold messages: raise the read queues to consume them", "topic", c.Name, "messages", stored, "readQueues", c.ReadQueues)
 	}
 	for _, group := range readers {

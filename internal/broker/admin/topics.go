@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
@@ -54,8 +55,9 @@ func (h *Handlers) createTopicList(ctx context.Context, _ *node.Session, q *prot
 
 // putTopics changes all of the topics or none.
 func (h *Handlers) putTopics(configs ...protocol.TopicConfig) error {
-	for _, c := range configs {
-		if err := h.checkRemovedQueues(c); err != nil {
+	configs = slices.Clone(configs)
+	for i, c := range configs {
+		if err := h.guardRemovedQueues(&configs[i]); err != nil {
 			return err
 		}
 		if _, exists := h.Meta.Topics.Get(c.Name); exists && h.Env.Policy.FixedQueueType && topics.NamesQueueType(c.Attributes) {

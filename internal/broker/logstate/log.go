@@ -118,6 +118,7 @@ func (l *Log) AppendFor(purpose store.Purpose, serves int64, records ...message.
 		}
 		for ; len(records) > 0 && joins(&records[0]); records = records[1:] {
 			records[0].StoreHost = l.Addr
+			l.inheritDurable(&records[0])
 			if err := batch.Add(&records[0]); err != nil {
 				return err
 			}
@@ -127,6 +128,15 @@ func (l *Log) AppendFor(purpose store.Purpose, serves int64, records ...message.
 		}
 	}
 	return nil
+}
+
+// inheritDurable keeps a durable message durable when it is delivered, moved or discarded.
+func (l *Log) inheritDurable(rec *message.Record) {
+	if !l.Meta.Mark.Partial() || !statemark.IsCopy(rec) {
+		return
+	}
+	original, _ := l.Read(statemark.ClosedBy(rec)) // nil if a transaction has moved from there
+	l.Meta.Mark.Inherit(rec, original)
 }
 
 // Delivery returns the record that closes v and delivers it. It fails while the topic is

@@ -29,6 +29,8 @@ type Config struct {
 	Disk   *store.Disk // injects faults; nil outside a Cluster
 	FS     *vfs.FS     // writes the files; the broker derives it from Disk
 
+	Mark *DurableMark // the broker opens it before the store
+
 	Elsewhere  func(names []string) map[string]brokerlist.Origin // see topics.Options
 	NewCluster bool                                              // all broker groups start empty, so the configured topics have nothing to copy
 
@@ -49,7 +51,8 @@ type Config struct {
 
 const delaysName = "delayOffset.json"
 
-// storageFormat keeps out the releases that do not replay moved transactions and delay levels.
+// storageFormat keeps out the releases that do not replay moved transactions and delay levels,
+// and that ignore the DurableMark.
 const storageFormat = 6
 
 // Tables are the four persistent tables. Each is safe for concurrent use.
@@ -98,6 +101,7 @@ type Hooks struct {
 type Metadata struct {
 	Tables
 	Machine   Machine
+	Mark      *DurableMark
 	env       node.Env
 	cfg       Config
 	storage   *storage.Storage
@@ -133,6 +137,8 @@ type Metadata struct {
 func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Registrar, hooks Hooks) *Metadata {
 	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, deleting: slowlock.New(), logging: slowlock.New()}
 	m.Machine.meta = m
+	m.Mark = cfg.Mark
+	m.endDurableRun()
 	m.lostTailFile, m.savingLostTail = cfg.options(env, filepath.Join(cfg.Dir, "lostTail.json")).Open(), slowlock.New()
 	if err := m.loadLostTail(); err != nil {
 		env.Log.Error("the record of a lost tail is unreadable: consumers that were offline since may skip messages", "err", err)
@@ -156,7 +162,7 @@ func (m *Metadata) RequireFormat() error {
 
 // Persist saves what has changed only in memory, except the delay progress, which its service saves.
 func (m *Metadata) Persist() error {
-	return errors.Join(m.RequireFormat(), m.saveTables(), m.PersistLostTail())
+	return errors.Join(m.RequireFormat(), m.SaveMark(), m.saveTables(), m.PersistLostTail())
 }
 
 func (m *Metadata) saveTables() error {

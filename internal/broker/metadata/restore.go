@@ -74,6 +74,7 @@ func (m *Metadata) Restore(lost TableSet, loaded Revisions, s snapshot.Snapshot,
 	if lost&TableSet(slave.LostTables) != 0 {
 		s.Position = 0 // their age is unknown
 	}
+	m.mergeMark(s.DurableUntil)
 	st := m.storage.Store()
 	stale := s.Position < st.Positions().Min-1
 	if stale {

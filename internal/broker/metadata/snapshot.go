@@ -25,6 +25,7 @@ func (m *Metadata) Snapshot(ctx context.Context, q *protocol.ReadSnapshotRequest
 		s.Own = m.Offsets.Own()
 	}
 	s.TopicRevision, s.GroupRevision = m.Topics.Revision(), m.Groups.Revision()
+	s.DurableUntil = m.Mark.until.Load()
 	s.Position = m.storage.Written() // last, so that it covers the tables
 	return s, err
 }
@@ -39,7 +40,8 @@ func (m *Metadata) revisions() Revisions {
 // Install gives the next master the snapshot of one that hands over. Promote must follow, to lower
 // offsets beyond the log.
 func (m *Metadata) Install(ctx context.Context, s snapshot.Snapshot) error {
-	return errors.Join(m.installSettings(s, m.revisions()), m.installProgress(ctx, s, m.revisions()))
+	m.mergeMark(s.DurableUntil)
+	return errors.Join(m.SaveMark(), m.installSettings(s, m.revisions()), m.installProgress(ctx, s, m.revisions()))
 }
 
 // installSettings replaces the topics and groups, if s has them, and saves them. Changes that were
@@ -96,9 +98,13 @@ func (m *Metadata) ProgressFiles() map[string][]byte {
 // Consumers that outlive a restore may have read beyond that end, so the copy has lost its tail.
 func (m *Metadata) ConfigFiles(end, epoch int64) map[string][]byte {
 	tail, _ := json.Marshal(m.nextLostTail(end+1, epoch).snapshot()) // strings and integers
-	return map[string][]byte{
+	files := map[string][]byte{
 		filepath.Base(m.cfg.file(TopicTable)): statefile.Seal(m.Topics.Encode()),
 		filepath.Base(m.cfg.file(GroupTable)): statefile.Seal(m.Groups.Encode()),
 		filepath.Base(m.lostTailFile.Path()):  statefile.Seal(tail),
 	}
+	if m.Mark.Any() {
+		files[durableName] = statefile.Seal(encodeMark(m.Mark.until.Load()))
+	}
+	return files
 }

@@ -44,6 +44,7 @@ func (s *Syncer) Sync(ctx context.Context, masterEnd int64, first bool) error {
 		q.Digest = m.Offsets.Digest()
 	}
 	got, err := snapshot.Fetch(ctx, s.master, q, s.timeout)
+	earlier = errors.Join(earlier, m.followMark(got.DurableUntil))
 	if got.Offsets != nil && first {
 		err = errors.Join(err, m.Offsets.Replace(*got.Offsets, got.Omitted, before.Offsets))
 	} else if got.Offsets != nil {

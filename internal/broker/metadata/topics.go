@@ -105,10 +105,13 @@ func (m *Metadata) applyConfig(match func(topic, group string) bool) error {
 	return err
 }
 
-// KeepsUnconsumed reports whether retention spares unconsumed messages and dead letters.
-func (m *Metadata) KeepsUnconsumed() bool { return m.cfg.KeepUnconsumed }
+// KeepsUnconsumed reports whether retention spares any unconsumed messages and dead letters.
+func (m *Metadata) KeepsUnconsumed() bool { return m.cfg.KeepUnconsumed || m.Mark.Any() }
 
-// Durable reports whether a topic without a subscription keeps its messages for the first one.
+// KeepsNewMessages reports whether that includes the messages that are not durable.
+func (m *Metadata) KeepsNewMessages() bool { return m.cfg.KeepUnconsumed }
+
+// Durable reports whether the config makes new messages durable. See DurableMark for the stored ones.
 func (m *Metadata) Durable() bool { return m.cfg.Durable }
 
 // Retentions returns the topics that have a retention of their own. A provisional one may lack it, so it has -1. The map is read-only.
@@ -136,7 +139,7 @@ type derived[V any] struct {
 }
 
 // Carries reports whether the messages of any topic may outlive their part of the log.
-func (m *Metadata) Carries() bool { return m.cfg.KeepUnconsumed || len(m.Retentions()) > 0 }
+func (m *Metadata) Carries() bool { return m.KeepsUnconsumed() || len(m.Retentions()) > 0 }
 
 // PutTopics creates or updates topics and makes them routable.
 func (m *Metadata) PutTopics(configs ...protocol.TopicConfig) error {

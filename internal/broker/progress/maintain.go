@@ -118,7 +118,7 @@ func (m *maintenance) age(s Scope, r protocol.SubscriptionRecord) protocol.Subsc
 		unused, state := time.Duration(r.UnusedMillis)*time.Millisecond+elapsed, r.State
 		if unused >= limit {
 			state = protocol.SubscriptionExpired
-			m.Env.Log.Warn("subscription expired, because its group has run without the topic: retention may delete its backlog",
+			m.Env.Log.Warn("subscription expired, because its group has run without the topic: retention may delete its backlog, except durable messages",
 				"group", s.Group, "topic", r.Topic, "unused", unused)
 		}
 		r, a.since = m.successor(s.Group, r, state, time.Now()), m.now

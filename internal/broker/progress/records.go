@@ -144,7 +144,9 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 	}
 	r, st := t.recorded(group, topic, t.Sources()).Of(topic), t.Storage.Store()
 	first, end := st.MinOffset(topic, id), st.MaxOffset(topic, id)
-	if fromStart := r.FromStart || t.Meta.Durable() || t.AwaitsProgress(); fromStart || r.Since == 0 {
+	durable := t.Meta.Durable() || t.Meta.Mark.Any() && t.HasDurable(store.QueueID{Topic: topic, ID: id})
+	fromStart := r.FromStart || durable || t.AwaitsProgress()
+	if fromStart || r.Since == 0 {
 		return first, fromStart
 	}
 	since := r.Since // a message of that millisecond may be the subscription's, unless it begins just now

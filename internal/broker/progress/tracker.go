@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // maxSavedTopics limits a saved subscription, which each change writes whole. A group with
@@ -39,6 +40,8 @@ type Tracker struct {
 	Popped func(group, topic string, queue int, from int64) (inFlight, finished int64)
 	// Pulled returns how far a group's slowest connected member has pulled a queue, or -1.
 	Pulled func(group, topic string, queue int) int64
+	// HasDurable reports whether a queue stores a durable message that a new group must get.
+	HasDurable func(store.QueueID) bool
 
 	assignments assignments
 	records     recordState

@@ -97,12 +97,15 @@ func (p *Policy) backlogHolders() (list []holder) {
 
 func (p *Policy) backlogHolder(b Backlog, bytes int64) holder {
 	keeps := fmt.Sprintf("BrokerConfig.KeepUnconsumed keeps %d", b.Messages)
-	if p.Meta.Durable() {
+	if p.Meta.Mark.Any() {
 		keeps = fmt.Sprintf("the durable broker keeps %d", b.Messages)
 	}
 	what := fmt.Sprintf("messages of topic %s for consumer group %s", b.Topic, b.Group)
 	remedy := "consume or skip them (Admin.SkipBacklog)"
 	switch {
+	case b.Group == "" && b.Topic == message.DiscardedTransactionTopic:
+		what = "discarded transactions in topic " + b.Topic
+		remedy = "consume them"
 	case b.Group == "":
 		what = fmt.Sprintf("messages of topic %s, which has no subscription", b.Topic)
 		remedy = "consume them, or delete the topic (Admin.DeleteTopic)"

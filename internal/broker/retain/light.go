@@ -40,9 +40,10 @@ type keptMessage struct {
 
 // queueScan is the kept messages of a queue below an offset. It is immutable.
 type queueScan struct {
-	origin scanOrigin
-	end    int64
-	kept   []keptMessage
+	origin   scanOrigin
+	liteRead bool // a subscription keeps the messages that have a lite topic
+	end      int64
+	kept     []keptMessage
 }
 
 // scanOrigin changes whenever an offset may name another message. A slave may still lack carried
@@ -51,6 +52,10 @@ type scanOrigin struct {
 	store       *store.Store
 	epoch       int64
 	incarnation string
+}
+
+func (p *Policy) originOf(st *store.Store, q store.QueueID) scanOrigin {
+	return scanOrigin{st, st.LastEpoch(), p.Meta.Incarnation(q.Topic, q.ID)}
 }
 
 // lightScanner finds the messages that their light queues no longer keep. It reads each record only once.
@@ -75,7 +80,7 @@ func isPlainLightQueue(topic string) bool { return message.IsLightQueue(topic) &
 
 // note must see every reader of a light queue before the first call of narrow.
 func (s *lightScanner) note(r reader) {
-	if r.expired || !isPlainLightQueue(r.queue.Topic) {
+	if r.expired || !r.expiredAt.IsZero() || !isPlainLightQueue(r.queue.Topic) {
 		return
 	}
 	if from, ok := s.keptFrom[r.queue.Topic]; !ok || r.next < from {
@@ -84,8 +89,8 @@ func (s *lightScanner) note(r reader) {
 }
 
 // narrow removes from the reader of a queue without a subscription what only light queues have needed.
-func (s *lightScanner) narrow(r reader, stored store.Range) reader {
-	scan := s.scan(r.queue, stored)
+func (s *lightScanner) narrow(r reader, stored store.Range, liteRead bool) reader {
+	scan := s.scan(r.queue, stored, liteRead)
 	s.next[r.queue] = scan
 	if int64(len(scan.kept)) == scan.end-stored.Min {
 		return r
@@ -103,9 +108,10 @@ func (s *lightScanner) narrow(r reader, stored store.Range) reader {
 }
 
 // scan updates and continues the previous scan of a queue.
-func (s *lightScanner) scan(q store.QueueID, stored store.Range) queueScan {
-	scan := queueScan{origin: scanOrigin{s.store, s.store.LastEpoch(), s.policy.Meta.Incarnation(q.Topic, q.ID)}, end: stored.Min}
-	if known := s.known[q]; known.origin == scan.origin && known.end <= s.store.MaxOffset(q.Topic, q.ID) {
+func (s *lightScanner) scan(q store.QueueID, stored store.Range, liteRead bool) queueScan {
+	scan := queueScan{origin: s.policy.originOf(s.store, q), liteRead: liteRead, end: stored.Min}
+	known := s.known[q]
+	if known.origin == scan.origin && known.liteRead == liteRead && known.end <= s.store.MaxOffset(q.Topic, q.ID) {
 		scan.end = max(known.end, stored.Min)
 		scan.kept = slices.DeleteFunc(slices.Clone(known.kept), func(m keptMessage) bool { return m.offset < stored.Min || !s.keeps(m) })
 	}
@@ -121,7 +127,8 @@ func (s *lightScanner) scan(q store.QueueID, stored store.Range) queueScan {
 		}
 		for _, record := range got.Records {
 			s.budget -= len(record)
-			if m := keptMessageOf(record); s.keeps(m) {
+			m, named := keptMessageOf(record)
+			if s.keeps(m) && !(named && liteRead) {
 				scan.kept = append(scan.kept, m)
 			}
 		}
@@ -130,18 +137,19 @@ func (s *lightScanner) scan(q store.QueueID, stored store.Range) queueScan {
 	return scan
 }
 
-func keptMessageOf(v message.View) keptMessage {
-	m := keptMessage{offset: v.QueueOffset()}
+// keptMessageOf also reports whether v has a lite topic.
+func keptMessageOf(v message.View) (m keptMessage, named bool) {
+	m.offset = v.QueueOffset()
 	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
 	for name := range strings.SplitSeq(string(names), ",") {
 		if lite.IsQueue(name) { // its readers subscribe to the parent
-			return keptMessage{offset: m.offset}
+			return keptMessage{offset: m.offset}, true
 		}
 		if offset, ok := v.LightOffset(name); ok {
 			m.copies = append(m.copies, lightCopy{name, offset})
 		}
 	}
-	return m
+	return m, false
 }
 
 func (s *lightScanner) keeps(m keptMessage) bool {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -28,8 +27,7 @@ type LiteGate struct {
 
 // liteSubscriber is a group whose subscription covers the lite topics of a parent.
 type liteSubscriber struct {
-	group      string
-	keeps      bool // KeepUnconsumed spares its backlog
+	reader
 	progressIn func(queue string) protocol.ConsumeStats
 }
 
@@ -39,8 +37,7 @@ func (p *Policy) LiteGate(parent string) LiteGate {
 	for s := range p.ScopesIn(parent) {
 		p.noteReadership(all, s)
 		if r := p.Subscriptions(s).Of(parent); r.State != "" && p.coversLite(s.Group, parent) {
-			keeps := groups.Keeps(r) && p.Meta.KeepsUnconsumed()
-			g.groups = append(g.groups, liteSubscriber{s.Group, keeps, p.liteProgress(s.Group, parent)})
+			g.groups = append(g.groups, liteSubscriber{p.subscriber(s.Group, r), p.liteProgress(s.Group, parent)})
 		}
 	}
 	g.awaits = p.awaitsSubscription(all, parent)
@@ -100,15 +97,13 @@ func (p *Policy) unfinishedSince(group, topic string) time.Time {
 func (g LiteGate) Allows(queue string) (lost []Backlog, ok bool) {
 	for _, s := range g.groups {
 		switch q := s.progressIn(queue); {
-		case q.InFlight > 0 || s.keeps && q.Lag() > 0:
+		case q.InFlight > 0 || g.policy.keepsAny(s.at(q)):
 			return nil, false
 		case q.Lag() > 0:
 			lost = append(lost, Backlog{s.group, g.parent, q.Lag()})
 		}
 	}
-	st := g.policy.Storage.Store()
-	empty := st.MinOffset(queue, 0) == st.MaxOffset(queue, 0)
-	return lost, empty || !g.awaits
+	return lost, !g.awaits || !g.policy.hasDurable(store.QueueID{Topic: queue}, 0)
 }
 
 // Report reports results of Allows, once for each group.

@@ -48,7 +48,7 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 	for _, lost := range p.sum(func(r reader) int64 {
 		gone := queues[r.queue]
 		first := max(gone.Min, r.next)
-		if first >= gone.Max {
+		if first >= gone.Max || r.group == "" && r.within != nil { // only durable messages await a subscription
 			return 0
 		}
 		_, finished := p.Popped(r.finisher(), r.queue.Topic, r.queue.ID, first)

@@ -31,16 +31,22 @@ type listing struct {
 	places []inParent
 }
 
-// liteBacklog is the held part of a lite topic.
+// listingKey names one of the held parts of a lite topic.
+type listingKey struct {
+	queue string
+	part  int
+}
+
+// liteBacklog is a held part of a lite topic.
 type liteBacklog struct {
-	queue             string
+	listingKey
 	from, end, stored int64 // stored is the time of the first, or 0 if it is unknown
 }
 
 // parentHolds returns the holds that the rules of lite topics cause in their parents.
 func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[string][]string) map[store.QueueID]store.Rule {
 	st, holds := p.Storage.Store(), make(map[store.QueueID]store.Rule)
-	l := lister{store: st, next: make(map[string]listing), budget: maxListingBytes}
+	l := lister{store: st, next: make(map[listingKey]listing), budget: maxListingBytes}
 	if known := p.listings.Load(); known != nil {
 		l.known = *known
 	}
@@ -54,7 +60,11 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 		oldest, held, span := int64(math.MaxInt64), int64(0), int64(0)
 		for _, queue := range queues {
 			rule := rules[store.QueueID{Topic: queue}]
-			if b := (liteBacklog{queue: queue, from: max(rule.From, st.MinOffset(queue, 0)), end: st.MaxOffset(queue, 0)}); rule.Hold && b.from < b.end {
+			if !rule.Hold {
+				continue
+			}
+			for part, r := range heldRanges(rule).clip(max(rule.From, st.MinOffset(queue, 0)), st.MaxOffset(queue, 0)) {
+				b := liteBacklog{listingKey: listingKey{queue, part}, from: r.Min, end: r.Max}
 				stored, _ := st.StoreTime(queue, 0, b.from) // after an error, here and below, everything is held
 				b.stored = max(stored.UnixMilli(), 0)
 				backlogs, oldest, held = append(backlogs, b), min(oldest, b.stored), held+b.end-b.from
@@ -87,8 +97,8 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 // lister finds lite messages in their parents. It reads each record only once.
 type lister struct {
 	store       *store.Store
-	known, next map[string]listing // by lite queue: of the previous call of Rules, and of this one
-	budget      int                // bytes
+	known, next map[listingKey]listing // of the previous call of Rules, and of this one
+	budget      int                    // bytes
 }
 
 // offsets returns those of the backlogs by the parent's queue, unless some are still unknown.
@@ -96,7 +106,7 @@ func (l *lister) offsets(backlogs []liteBacklog) (needed map[int][]int64, ok boo
 	needed, ok = make(map[int][]int64), true
 	for _, b := range backlogs {
 		places := l.places(b)
-		l.next[b.queue], ok = listing{b.from, places}, ok && int64(len(places)) >= b.end-b.from
+		l.next[b.listingKey], ok = listing{b.from, places}, ok && int64(len(places)) >= b.end-b.from
 		for _, at := range places {
 			needed[at.queue] = append(needed[at.queue], at.offset)
 		}
@@ -106,7 +116,7 @@ func (l *lister) offsets(backlogs []liteBacklog) (needed map[int][]int64, ok boo
 
 // places returns those of a prefix of a backlog.
 func (l *lister) places(b liteBacklog) (places []inParent) {
-	known := l.known[b.queue]
+	known := l.known[b.listingKey]
 	if i := b.from - known.from; i >= 0 && i < int64(len(known.places)) && known.places[i].stored == b.stored { // else the name may have begun again
 		places = slices.Clip(known.places[i:])
 	}

@@ -3,6 +3,7 @@ package retain
 import (
 	"iter"
 	"strings"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
@@ -21,6 +22,32 @@ type reader struct {
 	expired   bool       // KeepUnconsumed does not spare its messages
 	repeated  bool       // another reader counts the same messages
 	only      *selection // nil unless it needs only some messages from next on; see lightScanner
+	expiredAt time.Time  // of a subscription that still keeps its durable messages up to then
+	within    ranges     // nil unless it keeps only these offsets, and lag counts only those; see Policy.restrict
+}
+
+// subscriber returns the reader of a subscription, without its queue.
+func (p *Policy) subscriber(group string, record protocol.SubscriptionRecord) reader {
+	switch {
+	case groups.Keeps(record):
+		return reader{group: group}
+	case p.Meta.Mark.Any():
+		return reader{group: group, expiredAt: time.UnixMilli(record.Version)}
+	}
+	return reader{group: group, expired: true}
+}
+
+// at returns r at its committed offset in a queue.
+func (r reader) at(q protocol.ConsumeStats) reader {
+	r.queue = store.QueueID{Topic: q.Topic, ID: q.QueueID}
+	r.next = max(q.ConsumerOffset, 0)
+	r.lag = q.Lag()
+	return r
+}
+
+// spares reports whether r keeps the message at an offset while that is unfinished.
+func (r reader) spares(offset int64) bool {
+	return !r.expired && (r.within == nil || len(r.within.clip(offset, offset+1)) > 0)
 }
 
 // finisher returns the group whose POP state has what r has finished after next.
@@ -33,7 +60,9 @@ func (r reader) finisher() string {
 
 // readers yields the queues of each consumer group's subscriptions, its retries and dead letters,
 // and what its connected broadcasting members pull. It also yields the queues that await a subscription.
-func (p *Policy) readers() iter.Seq[reader] {
+func (p *Policy) readers() iter.Seq[reader] { return p.restricted(p.unrestrictedReaders()) }
+
+func (p *Policy) unrestrictedReaders() iter.Seq[reader] {
 	return func(yield func(reader) bool) {
 		liteQueues, readership, scanner := p.liteQueues(), make(readership), p.newLightScanner()
 		for s := range p.Scopes() {
@@ -55,7 +84,10 @@ func (p *Policy) readers() iter.Seq[reader] {
 				from := min(max(r.next, stored.Min), stored.Max)
 				_, deleted := p.Popped(protocol.DeletedLettersGroup, q.Topic, q.ID, from)
 				r.lag = stored.Max - from - deleted
-			case !p.awaitsSubscription(readership, q.Topic):
+			case p.isBeyondReadQueues(readership, q):
+				r.next = p.lastCommit(q)
+				r.lag = max(stored.Max-max(r.next, stored.Min), 0)
+			case !p.awaitsSubscription(readership, q.Topic) && !p.mayHaveUnnamed(readership, q.Topic):
 				continue
 			case !message.IsLightQueue(q.Topic) && !readership[q.Topic].broadcast:
 				parents[q] = stored
@@ -67,7 +99,7 @@ func (p *Policy) readers() iter.Seq[reader] {
 			}
 		}
 		for q, stored := range parents {
-			if !yield(scanner.narrow(reader{queue: q, lag: stored.Max - stored.Min}, stored)) {
+			if !yield(scanner.narrow(reader{queue: q, lag: stored.Max - stored.Min}, stored, readership[q.Topic].subscribed)) {
 				return
 			}
 		}
@@ -76,33 +108,36 @@ func (p *Policy) readers() iter.Seq[reader] {
 }
 
 func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string) (list []reader) {
-	add := func(q protocol.ConsumeStats, next int64, expired bool) {
+	add := func(q protocol.ConsumeStats, r reader) {
 		if q.QueueID != protocol.AllQueues { // that is the sum of the lite topics
-			queue := store.QueueID{Topic: q.Topic, ID: q.QueueID}
-			list = append(list, reader{group: s.Group, queue: queue, next: max(next, 0), lag: q.Lag(), expired: expired})
+			list = append(list, r.at(q))
 		}
 	}
 	for _, record := range p.Subscriptions(s) {
+		r := p.subscriber(s.Group, record)
 		for _, q := range p.Backlog(s.Group, record.Topic) {
-			add(q, q.ConsumerOffset, !groups.Keeps(record))
+			add(q, r)
 		}
 		if names := liteQueues[record.Topic]; len(names) > 0 && p.coversLite(s.Group, record.Topic) {
-			progressIn, repeated := p.liteProgress(s.Group, record.Topic), !p.ReadsLite(s.Group, record.Topic)
+			progressIn := p.liteProgress(s.Group, record.Topic)
+			r.repeated = !p.ReadsLite(s.Group, record.Topic)
 			for _, name := range names {
-				q := progressIn(name)
-				add(q, q.ConsumerOffset, !groups.Keeps(record))
-				list[len(list)-1].repeated = repeated
+				add(progressIn(name), r)
 			}
 		}
 	}
 	for _, q := range p.Backlog(s.Group, message.RetryTopic(s.Group)) {
 		if q.BrokerOffset > 0 {
-			add(q, q.ConsumerOffset, false)
+			add(q, reader{group: s.Group})
 		}
 	}
 	if s.Broadcasting {
 		for q := range p.Queues(s) {
-			add(q, p.Pulled(s.Group, q.Topic, q.QueueID), false)
+			if q.QueueID != protocol.AllQueues {
+				r := reader{group: s.Group}.at(q)
+				r.next = max(p.Pulled(s.Group, q.Topic, q.QueueID), 0)
+				list = append(list, r)
+			}
 		}
 	}
 	return list

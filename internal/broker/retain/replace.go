@@ -97,7 +97,7 @@ func (r *replacements) onlyReader(group string, v message.View, st *store.Store)
 	for queue, offset := range placesOf(v) {
 		for _, one := range r.readers[queue] {
 			switch first := max(one.next, st.MinOffset(queue.Topic, queue.ID)); {
-			case one.expired || first > offset:
+			case !one.spares(offset) || first > offset:
 			case one.group != group:
 				return reader{}, false
 			case first == offset:

@@ -35,11 +35,12 @@ type Policy struct {
 
 	replacements replacements
 
-	listings atomic.Pointer[map[string]listing]          // see lister
-	scans    atomic.Pointer[map[store.QueueID]queueScan] // see lightScanner
-	whyFull  atomic.Pointer[reason]
-	decided  atomic.Bool               // the last KeepFrom did not follow a master
-	stuckAt  atomic.Pointer[time.Time] // since when the broker has had a full disk and no role
+	listings     atomic.Pointer[map[listingKey]listing]      // see lister
+	scans        atomic.Pointer[map[store.QueueID]queueScan] // see lightScanner
+	durableScans atomic.Pointer[map[store.QueueID]durableScan]
+	whyFull      atomic.Pointer[reason]
+	decided      atomic.Bool               // the last KeepFrom did not follow a master
+	stuckAt      atomic.Pointer[time.Time] // since when the broker has had a full disk and no role
 }
 
 // Backlog is a number of messages of a topic that a consumer group has not finished.
@@ -65,15 +66,18 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	add := func(q store.QueueID, hold store.Rule) {
 		rule := rules[q]
+		if hold.Within != nil {
+			hold.From = max(hold.From, hold.Within[0].Min)
+		}
 		if rule.Hold {
-			hold = store.Rule{From: min(hold.From, rule.From), SparseTo: min(hold.SparseTo, rule.SparseTo), Needed: append(hold.Needed, rule.Needed...)}
+			hold = mergeHolds(hold, rule)
 		}
 		slices.Sort(hold.Needed)
 		hold.Retention, hold.Hold, hold.Needed = rule.Retention, true, slices.Compact(hold.Needed)
 		rules[q] = hold
 	}
-	hold := func(group string, q store.QueueID, from int64) {
-		rule := store.Rule{From: from, SparseTo: from}
+	hold := func(group string, q store.QueueID, from int64, within ranges) {
+		rule := store.Rule{From: from, SparseTo: from, Within: within}
 		if p.Meta.KeepsUnconsumed() { // else another group could lose the messages in a gap without a report
 			rule.SparseTo, rule.Needed = p.Pops.Sparse(pop.Key{Group: group, Topic: q.Topic, Queue: q.ID}, from)
 		}
@@ -81,7 +85,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	for k, from := range p.Pops.InUse() {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
-		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, max(from, committed))
+		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, max(from, committed), nil)
 	}
 	var expired []reader
 	if p.Meta.KeepsUnconsumed() {
@@ -90,9 +94,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 			case r.expired:
 				expired = append(expired, r)
 			case r.only != nil:
-				add(r.queue, store.Rule{From: r.next, SparseTo: r.only.end, Needed: r.only.offsets})
+				add(r.queue, store.Rule{From: r.next, SparseTo: r.only.end, Needed: r.only.offsets, Within: r.within})
 			default:
-				hold(r.finisher(), r.queue, r.next)
+				hold(r.finisher(), r.queue, r.next, r.within)
 			}
 		}
 	}
@@ -106,6 +110,22 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 	}
 	return rules
+}
+
+// mergeHolds returns a hold of everything that either one holds.
+func mergeHolds(a, b store.Rule) store.Rule {
+	merged := store.Rule{From: min(a.From, b.From), SparseTo: min(a.SparseTo, b.SparseTo), Needed: append(a.Needed, b.Needed...)}
+	if a.Within != nil || b.Within != nil {
+		merged.Within = heldRanges(a).union(heldRanges(b))
+	}
+	return merged
+}
+
+func heldRanges(hold store.Rule) ranges {
+	if hold.Within == nil {
+		return rangeFrom(hold.From)
+	}
+	return hold.Within
 }
 
 // Kept returns what KeepUnconsumed spares, the largest backlog first.

@@ -6,18 +6,26 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
 )
 
-// readership holds how consumer groups read each topic. It is filled only at a durable broker.
-type readership map[string]struct{ subscribed, broadcast bool }
+// readership holds how consumer groups read each topic. It is filled only while messages may be durable.
+type readership map[string]struct {
+	subscribed, broadcast bool
+	ownQueues             bool // a subscription reads them, and not only the lite topics
+}
 
 func (p *Policy) noteReadership(all readership, s progress.Scope) {
-	if !p.Meta.Durable() {
+	if !p.Meta.Mark.Any() {
 		return
 	}
 	for _, record := range p.Subscriptions(s) {
+		if !groups.Keeps(record) {
+			continue
+		}
 		r := all[record.Topic]
-		r.subscribed = r.subscribed || groups.Keeps(record)
+		r.subscribed = true
+		r.ownQueues = r.ownQueues || !p.IsBound(s.Group, record.Topic) || p.Meta.HasOffsets(s.Group, record.Topic)
 		all[record.Topic] = r
 	}
 	for _, topic := range s.Topics {
@@ -27,14 +35,43 @@ func (p *Policy) noteReadership(all readership, s progress.Scope) {
 	}
 }
 
-// awaitsSubscription reports whether a durable broker keeps all messages of a topic for its first
-// subscription. A compacted topic keeps its latest values instead. A broadcasting group never
-// subscribes, so its topic follows its own retention if it has one.
+// awaitsSubscription reports whether a topic keeps its durable messages for its first subscription.
 func (p *Policy) awaitsSubscription(all readership, topic string) bool {
 	topic = lite.Topic(topic).Owner()
-	if !p.Meta.Durable() || all[topic].subscribed || message.HoldsCopies(topic) || message.IsSystemTopic(topic, p.Env.Cluster, p.Env.Name) {
+	return !all[topic].subscribed && p.keepsUnread(all, topic)
+}
+
+// keepsUnread reports whether a topic keeps the durable messages that no subscription reads. A
+// compacted topic keeps its latest values instead. A broadcasting group never subscribes, so its
+// topic follows its own retention if it has one.
+func (p *Policy) keepsUnread(all readership, topic string) bool {
+	if !p.Meta.Mark.Any() {
 		return false
+	}
+	if message.HoldsCopies(topic) || message.IsSystemTopic(topic, p.Env.Cluster, p.Env.Name) {
+		return topic == message.DiscardedTransactionTopic
 	}
 	config, _ := p.Meta.Topics.Get(topic)
 	return !topics.IsCompacted(config.Attributes) && !(all[topic].broadcast && topics.Retention(config.Attributes) > 0)
+}
+
+// mayHaveUnnamed reports whether a topic's subscriptions may skip durable messages that have no lite
+// topic. With Durable, the broker refuses such a message or subscription.
+func (p *Policy) mayHaveUnnamed(all readership, topic string) bool {
+	r := all[topic]
+	return p.Meta.Mark.Partial() && r.subscribed && !r.ownQueues && !r.broadcast && p.keepsUnread(all, topic)
+}
+
+// isBeyondReadQueues reports whether a queue keeps durable messages that its topic's subscriptions cannot read.
+func (p *Policy) isBeyondReadQueues(all readership, q store.QueueID) bool {
+	return all[q.Topic].ownQueues && p.HasTopic(q.Topic) && q.ID >= p.Meta.BacklogQueues(q.Topic) && p.keepsUnread(all, q.Topic)
+}
+
+// lastCommit returns the highest offset that any group has committed in a queue.
+func (p *Policy) lastCommit(q store.QueueID) (last int64) {
+	for _, group := range p.Groups() {
+		offset, _ := p.Meta.Offsets.Query(group, q.Topic, q.ID)
+		last = max(last, offset)
+	}
+	return last
 }

@@ -100,6 +100,7 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 // Outcome calls write to store a group's retry or dead letter of the message at a position. If the share of
 // outcomes is used up, it tries again with that of deliveries, provided that the copy releases the message.
 func (h *Handlers) Outcome(group string, position int64, write func(store.Purpose) error) error {
+	defer h.syncOutcomes()
 	err := write(store.ForOutcome)
 	if !errors.Is(err, protocol.ErrDiskFull) {
 		return err
@@ -112,6 +113,16 @@ func (h *Handlers) Outcome(group string, position int64, write func(store.Purpos
 		undo()
 	}
 	return err
+}
+
+// syncOutcomes syncs the copies of durable messages at a broker without Durable. The consumer's
+// commit of the original could otherwise outlast the copy in a power loss.
+func (h *Handlers) syncOutcomes() {
+	if h.Meta.Mark.Partial() {
+		ctx, cancel := context.WithTimeout(h.env.Tasks.Context(), h.FlushTimeout)
+		defer cancel()
+		_ = h.Storage.Store().Sync(ctx) // the copy is written, and the store reports a failing disk
+	}
 }
 
 // isResend reports whether a send-back has the form that Admin.ResendDeadLetter gives it.
@@ -273,10 +284,12 @@ func (h *Handlers) copyRecord(v message.View) message.Record {
 	if _, ok := message.Property(old, message.PropOriginMessageID); !ok {
 		props = message.AppendProperty(props, message.PropOriginMessageID, message.OffsetMsgID(v.StoreHost(), v.Position()))
 	}
-	return message.Record{
+	rec := message.Record{
 		Flag: v.Flag(), SysFlag: v.SysFlag(), BornTime: v.BornTime(), BornHost: v.BornHost(), StoreHost: h.Addr,
 		ReconsumeTimes: v.ReconsumeTimes() + 1, Body: v.Body(), Properties: string(props), Accepted: true,
 	}
+	h.Meta.Mark.Inherit(&rec, v)
+	return rec
 }
 
 // retryOrDeadLetter routes a plain send to a %RETRY% topic. The message becomes a

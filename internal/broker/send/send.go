@@ -121,7 +121,7 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	}
 	rec := message.Record{
 		Topic: topic.Name, QueueID: int32(queueID), Flag: q.Flag, ReconsumeTimes: q.ReconsumeTimes,
-		SysFlag:  q.SysFlag &^ (message.FlagTransactionMask | message.FlagCompacted), // the properties and the topic decide
+		SysFlag:  q.SysFlag &^ (message.FlagTransactionMask | message.FlagCompacted | metadata.FlagDurable), // the properties and the topic decide
 		BornTime: q.BornTime.UnixMilli(), BornHost: session.Remote, StoreHost: h.Addr,
 	}
 	if topic.MultiTag {
@@ -129,6 +129,10 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	}
 	if topics.IsCompacted(topic.Attributes) {
 		rec.SysFlag |= message.FlagCompacted
+	}
+	if message.IsRetryTopic(q.Topic) { // a consumer's own copy does not name its original
+		h.Meta.Mark.Inherit(&rec, nil)
+		defer h.syncOutcomes()
 	}
 	batch := h.Storage.Store().NewBatch()
 	opts, err := h.encode(batch, &rec, q, topic.WriteQueues, deadLetter)

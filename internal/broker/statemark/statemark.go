@@ -44,6 +44,12 @@ func Closes(v message.View) int64 { return v.PreparedTransactionOffset() & (1<<p
 // ClosedBy is Closes for a record that is not stored yet.
 func ClosedBy(r *message.Record) int64 { return r.PreparedTransactionOffset & (1<<positionBits - 1) }
 
+// IsCopy reports whether r holds the message of the record that it closes.
+func IsCopy(r *message.Record) bool {
+	isEmpty := r.SysFlag&message.FlagTransactionMask == message.FlagTransactionRollback
+	return !isEmpty && ClosedBy(r) > 0 && Kind(r.PreparedTransactionOffset>>positionBits) != Pop
+}
+
 // Without returns a stored record as RocketMQ would have it: v itself, or a copy whose mark is 0.
 func Without(v message.View) message.View {
 	if KindOf(v) == Transaction {

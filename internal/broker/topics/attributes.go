@@ -18,6 +18,7 @@ const (
 	attrReserve     = "reserve.time"
 	attrExpiration  = "lite.topic.expiration" // in minutes
 	attrRetention   = "retention.ms"          // PocketMQ only; -1 = forever, and 0 removes it
+	attrDraining    = "pocketmq.draining"     // 1 while removed queues stay readable; 0 removes it
 )
 
 // Compaction is the attribute change that creates a compacted topic.
@@ -113,6 +114,30 @@ func SetRetention(d time.Duration) protocol.Attributes {
 	return protocol.AttributesOf(map[string]string{"+" + attrRetention: strconv.FormatInt(millis, 10)})
 }
 
+// IsDraining reports whether a topic's stored attributes show that it has more read queues than were requested.
+func IsDraining(a protocol.Attributes) bool {
+	return strings.Contains(string(a), `"`+attrDraining+`":`)
+}
+
+// WithDraining adds to attribute changes the one after which IsDraining returns draining.
+func WithDraining(changes protocol.Attributes, draining bool) protocol.Attributes {
+	all := changes.Map()
+	all["+"+attrDraining] = "0"
+	if draining {
+		all["+"+attrDraining] = "1"
+	}
+	return protocol.AttributesOf(all)
+}
+
+func withoutDraining(stored protocol.Attributes) protocol.Attributes {
+	if !IsDraining(stored) {
+		return stored
+	}
+	all := stored.Map()
+	delete(all, attrDraining)
+	return protocol.AttributesOf(all)
+}
+
 // checkAttribute reports whether an attribute is known and its value allowed. reserve.time
 // belongs to RocketMQ's tiered storage. The broker ignores the message type, as in RocketMQ, except for
 // PRIORITY. Both queue types store each message of a batch as a record of its own.
@@ -124,6 +149,8 @@ func checkAttribute(name, value string) (known, ok bool) {
 		return true, value == "SimpleCQ" || value == "BatchCQ"
 	case attrCleanup:
 		return true, value == "DELETE" || value == "COMPACTION"
+	case attrDraining:
+		return true, value == "0" || value == "1"
 	case attrReserve:
 		return true, value == "-1"
 	case attrExpiration:
@@ -162,7 +189,8 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 		case !ok:
 			return "", protocol.Errorf(protocol.SystemError, "topic[%s]: value %q of attribute %s is not supported", topic, value, name)
 		}
-		if all[name] = value; name == attrRetention && value == "0" {
+		all[name] = value
+		if value == "0" && (name == attrRetention || name == attrDraining) {
 			delete(all, name)
 		}
 	}

@@ -359,10 +359,10 @@ func (t *Table) SetIncarnation(name, incarnation string) error {
 	return err
 }
 
-// ForOthers removes from configs what stays in the broker group: the incarnation, and the mark of a provisional topic.
+// ForOthers removes from configs what stays in the broker group: the incarnation, and the marks of a provisional or draining topic.
 func ForOthers(configs ...protocol.TopicConfig) []protocol.TopicConfig {
 	for i, c := range configs {
-		configs[i].Incarnation, configs[i].Attributes = "", brokerlist.Marked(c.Attributes, "")
+		configs[i].Incarnation, configs[i].Attributes = "", brokerlist.Marked(withoutDraining(c.Attributes), "")
 	}
 	return configs
 }

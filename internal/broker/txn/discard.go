@@ -90,6 +90,7 @@ func (s *Service) preparedAgain(id string) (rec message.Record, _ error) {
 	rec = statemark.Transaction.Copy(v, message.FlagTransactionPrepared)
 	rec.Topic, rec.QueueID = string(property(v, message.PropRealTopic)), int32(queue)
 	rec.StoreHost, rec.PreparedTransactionOffset, rec.Properties = s.Log.Addr, 0, string(withoutDiscardProperties(rec.Properties))
+	s.Log.Meta.Mark.Inherit(&rec, v)
 	_, err = s.Log.Meta.Topic(rec.Topic)
 	return rec, err
 }

@@ -1,0 +1,370 @@
+package pocketmq_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// directoryRig starts clusters on one directory. The first one is durable.
+type directoryRig struct {
+	*retentionRig
+	cfg pocketmq.ClusterConfig
+}
+
+func newDirectoryRig(t *testing.T, change ...func(*pocketmq.ClusterConfig)) *directoryRig {
+	var used *pocketmq.ClusterConfig
+	r := newDurableRig(t, append(change, func(cfg *pocketmq.ClusterConfig) { used = cfg })...)
+	return &directoryRig{r, *used}
+}
+
+func declaring(groups ...string) func(*pocketmq.ClusterConfig) {
+	return func(cfg *pocketmq.ClusterConfig) {
+		cfg.Subscriptions = make(map[string][]string)
+		for _, group := range groups {
+			cfg.Subscriptions[group] = []string{"T"}
+		}
+	}
+}
+
+func (r *directoryRig) reopen(durable bool) {
+	stop(r.t, r.c)
+	time.Sleep(time.Second)
+	r.cfg.Durable = durable
+	r.c = run(r.t, r.cfg)
+	time.Sleep(time.Millisecond) // that of the start may count as durable
+	r.p = producer(r.t, r.c, pocketmq.ProducerConfig{})
+	consumer(r.t, r.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: all("noise"), Handler: new(inbox).handler("")})
+}
+
+func (r *retentionRig) sendMessage(m pocketmq.Message, body string) {
+	m.Topic, m.Body = "T", []byte(body)
+	require.NoError(r.t, second(r.p.Send(r.t.Context(), &m)))
+}
+
+// deciding starts a producer that responds to every check with a state.
+func (r *retentionRig) deciding(state pocketmq.TransactionState) *pocketmq.Producer {
+	return producer(r.t, r.c, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		return state, nil
+	}})
+}
+
+func (r *retentionRig) openTransaction(body string) {
+	undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
+	require.NoError(r.t, second(r.deciding(pocketmq.TransactionUnknown).SendInTransaction(r.t.Context(), text("T", "%s", body), undecided)))
+}
+
+func eachInBubble[T any](t *testing.T, cases map[string]T, f func(*testing.T, T)) {
+	t.Parallel()
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) { bubble(t, func(t *testing.T) { f(t, tc) }) })
+	}
+}
+
+func TestAStartWithoutDurableDeletesOnlyItsOwnMessages(t *testing.T) {
+	eachInBubble(t, map[string]func(*directoryRig){
+		"closed":   func(*directoryRig) {},
+		"power":    func(r *directoryRig) { require.NoError(r.t, r.c.PowerOff("broker-a", 0)) },
+		"twice":    func(r *directoryRig) { r.reopen(false) },
+		"for size": func(r *directoryRig) { r.cfg.Groups[0].Config.RetentionBytes = 3 * smallFile },
+		"restored": func(r *directoryRig) {
+			r.cfg.Dir = r.t.TempDir()
+			require.NoError(r.t, r.c.Backup(r.t.Context(), r.cfg.Dir))
+		},
+		"corrupt record": func(r *directoryRig) {
+			require.NoError(r.t, os.WriteFile(filepath.Join(r.cfg.Dir, "broker-a-0", "config", "durable.json"), []byte("x"), 0o644))
+		},
+	}, func(t *testing.T, before func(*directoryRig)) {
+		r := newDirectoryRig(t, declaring("g", "pops"))
+		r.send("T", 0, 5, 1)
+		before(r)
+		r.reopen(false)
+		r.send("T", 5, 12, 1)
+		assert.Contains(t, r.c.Master("broker-a").Status().Kept, pocketmq.KeptMessages{Group: "g", Topic: "T", Messages: 5})
+		r.outlastRetention()
+		assert.EqualValues(t, 7, r.lost()["g T age"]+r.lost()["g T size"])
+		assert.Equal(t, numbers(5), r.receive("T"))
+		assert.Equal(t, numbers(5), r.consume(pocketmq.ConsumerConfig{Group: "pops", Pop: true}))
+		r.outlastRetention()
+		assert.Zero(t, r.stored("T"))
+		assert.EqualValues(t, 7, r.lost()["g T age"]+r.lost()["g T size"], "each loss is reported once")
+	})
+}
+
+func TestAStartWithoutDurableWarnsUntilTheDurableMessagesAreFinished(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t, declaring("g"))
+		r.sendMessage(pocketmq.Message{Delay: 3 * time.Minute}, "0")
+		warns := func() bool {
+			var log warningLines
+			r.cfg.Logger = log.logger()
+			r.reopen(false)
+			time.Sleep(150 * time.Second)
+			return strings.Contains(log.String(), "the directory was durable")
+		}
+		assert.True(t, warns())
+		assert.True(t, warns(), "the message is scheduled")
+		assert.True(t, warns(), "the message is unconsumed")
+		assert.Equal(t, numbers(1), r.receive("T"))
+		time.Sleep(time.Minute)
+		assert.False(t, warns())
+	})
+}
+
+func TestAStartWithoutDurableSyncsTheRetryOfADurableMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t, declaring("g"))
+		r.send("T", 0, 1, 0)
+		r.cfg.Timings.FlushInterval = time.Hour
+		r.reopen(false)
+		r.consume(pocketmq.ConsumerConfig{Group: "g", Handler: func(context.Context, []*pocketmq.MessageExt) error { return errTrial }})
+		time.Sleep(6 * time.Second) // the offsets are saved
+		require.NoError(t, r.c.PowerOff("broker-a", 0))
+		time.Sleep(time.Minute)
+		r.reopen(false)
+		assert.Equal(t, numbers(1), r.receive("T"))
+	})
+}
+
+func TestAStartWithoutDurableKeepsATopicForItsFirstSubscription(t *testing.T) {
+	type reading struct {
+		m   pocketmq.Message
+		cfg pocketmq.ConsumerConfig
+	}
+	eachInBubble(t, map[string]reading{
+		"pulls": {},
+		"POP":   {cfg: pocketmq.ConsumerConfig{Pop: true}},
+		"lite":  {pocketmq.Message{LiteTopic: "name"}, pocketmq.ConsumerConfig{LiteTopics: true}},
+		"light": {pocketmq.Message{LightQueues: []string{"%LMQ%q"}}, pocketmq.ConsumerConfig{LightParent: "T", Subscriptions: all("%LMQ%q")}},
+	}, func(t *testing.T, tc reading) {
+		r := newDirectoryRig(t)
+		for _, durable := range []bool{false, true, false} {
+			r.reopen(durable)
+			r.sendMessage(tc.m, map[bool]string{true: "kept", false: "weak"}[durable])
+			r.outlastRetention()
+		}
+		tc.cfg.Group = "g"
+		assert.Equal(t, []string{"kept"}, r.consume(tc.cfg))
+		r.outlastRetention()
+		assert.Zero(t, r.stored("T"))
+		assert.Empty(t, r.lost())
+	})
+}
+
+func TestADurableMessageStaysDurableWhenItIsDeliveredLater(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t, declaring("g"))
+		for _, delay := range []pocketmq.Message{{DelayLevel: 3}, {DelayLevel: 8}, {Delay: 5 * time.Second}, {Delay: 4 * time.Minute}} {
+			r.sendMessage(delay, "delayed")
+		}
+		r.openTransaction("committed")
+		r.reopen(false)
+		r.sendMessage(pocketmq.Message{DelayLevel: 3}, "weak")
+		r.sendMessage(pocketmq.Message{Delay: 4 * time.Minute}, "weak")
+		r.outlastRetention()
+		r.deciding(pocketmq.TransactionCommit)
+		time.Sleep(time.Minute)
+		r.reopen(false)
+		r.outlastRetention()
+		assert.Equal(t, []string{"committed", "delayed", "delayed", "delayed", "delayed"}, r.receive("T"))
+		assert.Equal(t, map[string]int64{"g T age": 2}, r.lost())
+	})
+}
+
+func TestTheRetriesAndDeadLettersOfADurableMessageAreDurable(t *testing.T) {
+	eachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
+		r := newDirectoryRig(t, declaring("g"))
+		r.sendMessage(pocketmq.Message{}, "retried")
+		r.sendMessage(pocketmq.Message{Tag: "dead"}, "dead")
+		r.reopen(false)
+		r.sendMessage(pocketmq.Message{Tag: "dead"}, "weak")
+		r.consume(pocketmq.ConsumerConfig{Group: "g", Pop: pop, Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			if m.Tag == "dead" {
+				return pocketmq.DeadLetter(errTrial)
+			}
+			return errTrial
+		})})
+		r.outlastRetention()
+		assert.Equal(t, []string{"retried"}, r.consume(pocketmq.ConsumerConfig{Group: "g", Pop: pop}))
+		letters, err := r.c.Admin().DeadLetters(t.Context(), "g", pocketmq.Query{})
+		require.NoError(t, err)
+		assert.Equal(t, []string{"dead"}, textsOfLetters(letters))
+	})
+}
+
+func TestAReplicaThatNeverHadDurableKeepsDurableMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t)
+		r.send("T", 0, 5, 1)
+		withFailover(&r.cfg)
+		r.reopen(false)
+		time.Sleep(time.Minute)
+		r.send("T", 5, 9, 1)
+		require.NoError(t, r.c.Kill("broker-a", 0))
+		time.Sleep(time.Minute)
+		r.outlastRetention()
+		assert.Equal(t, numbers(5), r.receive("T"))
+	})
+}
+
+func TestAStartWithoutDurableStaysWithinItsLimit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t, declaring("g"), func(cfg *pocketmq.ClusterConfig) { cfg.Groups = pair(0, pocketmq.BrokerConfig{MaxBytes: 4 << 20}) })
+		r.send("T", 0, 5, 0)
+		r.reopen(false)
+		for range 1300 {
+			r.sendMessage(pocketmq.Message{}, string(make([]byte, 4000)))
+			time.Sleep(time.Millisecond)
+		}
+		got := r.receive("T")
+		assert.Subset(t, got, numbers(5))
+		assert.EqualValues(t, 1305-len(got), r.lost()["g T space"])
+	})
+}
+
+func TestALiteGroupReleasesNoDurableMessageWithoutAName(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t)
+		r.sendMessage(pocketmq.Message{}, "unnamed")
+		r.sendMessage(pocketmq.Message{LiteTopic: "name"}, "named")
+		r.reopen(false)
+		require.Equal(t, []string{"named"}, r.consume(pocketmq.ConsumerConfig{Group: "lite", LiteTopics: true}))
+		r.outlastRetention()
+		assert.Equal(t, []string{"unnamed"}, r.receive("T"))
+	})
+}
+
+// TestNoPathDropsADurableMessage follows the list in docs/internals/durable.md.
+func TestNoPathDropsADurableMessage(t *testing.T) {
+	put := func(r *directoryRig, c pocketmq.TopicConfig) {
+		c.Name = "T"
+		require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), c))
+	}
+	eachInBubble(t, map[string]func(*directoryRig){
+		"the topic's retention": func(r *directoryRig) { put(r, pocketmq.TopicConfig{ReadQueues: 4, Retention: time.Second}) },
+		"size": func(r *directoryRig) {
+			r.cfg.Groups[0].Config.RetentionBytes = 3 * smallFile
+			r.reopen(true)
+		},
+		"a full disk": func(r *directoryRig) {
+			require.NoError(r.t, r.c.FullDisk("broker-a", 0, true))
+			time.Sleep(pastRetention)
+			require.NoError(r.t, r.c.FullDisk("broker-a", 0, false))
+			time.Sleep(time.Minute)
+		},
+		"fewer configured queues": func(r *directoryRig) {
+			r.cfg.Topics["T"] = 1
+			r.reopen(true)
+		},
+		"fewer queues": func(r *directoryRig) {
+			put(r, pocketmq.TopicConfig{ReadQueues: 1})
+			require.NoError(r.t, r.c.Admin().CreateSubscription(r.t.Context(), "g", "T"))
+			put(r, pocketmq.TopicConfig{ReadQueues: 1})
+		},
+		"fewer queues without Durable": func(r *directoryRig) {
+			r.reopen(false)
+			put(r, pocketmq.TopicConfig{ReadQueues: 1})
+		},
+		"an expired subscription": func(r *directoryRig) {
+			require.NoError(r.t, second(r.c.Admin().ResetOffsets(r.t.Context(), "noise", "T", time.UnixMilli(1))))
+			require.NoError(r.t, r.c.Admin().CreateSubscription(r.t.Context(), "other", "T"))
+			time.Sleep(2 * pastRetention)
+			r.send("T", 8, 12, 1) // these are not kept for it
+			r.consume(pocketmq.ConsumerConfig{Group: "other"})
+		},
+		"a lost table of topics": func(r *directoryRig) {
+			require.NoError(r.t, r.c.Kill("broker-a", 0))
+			files, _ := filepath.Glob(filepath.Join(r.cfg.Dir, "broker-a-0", "config", "topics.json*"))
+			for _, file := range files {
+				require.NoError(r.t, os.Remove(file))
+			}
+			delete(r.cfg.Topics, "T")
+			r.reopen(true)
+		},
+	}, func(t *testing.T, path func(*directoryRig)) {
+		r := newDirectoryRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["T"] = 4 })
+		for i := range 8 {
+			require.NoError(t, second(r.p.SendTo(t.Context(), queue("T", "broker-a", i%4), text("T", "%d", i))))
+		}
+		path(r)
+		r.outlastRetention()
+		assert.Equal(t, numbers(8), r.receive("T"))
+	})
+}
+
+func TestFewerQueuesTakeEffectOnceTheirDurableMessagesAreConsumed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDurableRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["T"] = 4 })
+		require.NoError(t, second(r.p.SendTo(t.Context(), queue("T", "broker-a", 3), text("T", "0"))))
+		for _, read := range []int{4, 1} {
+			require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+			got, err := r.c.Admin().TopicSettings(t.Context(), "T")
+			require.NoError(t, err)
+			assert.Equal(t, [2]int{read, 1}, [2]int{got[0].ReadQueues, got[0].WriteQueues})
+			assert.Empty(t, got[0].Attributes)
+			r.receive("T")
+		}
+		assert.Empty(t, r.c.Master("broker-a").Status().Kept)
+	})
+}
+
+func TestDurableKeepsAQueueThatIsNotReadable(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDurableRig(t, declaring("g"), func(cfg *pocketmq.ClusterConfig) { cfg.Strict = true })
+		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{ReadQueues: new(1), WriteQueues: new(2)}))
+		require.NoError(t, second(r.p.SendTo(t.Context(), queue("T", "broker-a", 1), text("T", "0"))))
+		r.outlastRetention()
+		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{ReadQueues: new(2)}))
+		assert.Equal(t, numbers(1), r.receive("T"))
+	})
+}
+
+func TestALiteTopicWithADurableMessageDoesNotExpire(t *testing.T) {
+	eachInBubble(t, map[string]bool{"with Durable": true, "without": false}, func(t *testing.T, durable bool) {
+		r := newDirectoryRig(t, declaring("g"))
+		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{LiteExpiration: 15 * time.Minute}))
+		r.sendMessage(pocketmq.Message{LiteTopic: "name"}, "0")
+		r.reopen(durable)
+		time.Sleep(20 * time.Minute)
+		assert.Equal(t, numbers(1), r.consume(pocketmq.ConsumerConfig{Group: "g", LiteTopics: true}))
+	})
+}
+
+func TestCompactionSparesUnconsumedDurableValues(t *testing.T) {
+	eachInBubble(t, map[string]bool{"with Durable": true, "without": false}, func(t *testing.T, durable bool) {
+		r := newDirectoryRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.CompactedTopics = map[string]int{"table": 1} })
+		r.receive("table")
+		r.send("table", 0, 1, 0)
+		r.reopen(durable)
+		r.send("table", 0, 1, 0)
+		require.NoError(t, r.c.Admin().Compact(t.Context(), "table"))
+		assert.Len(t, r.receive("table"), 2)
+	})
+}
+
+func TestDurableKeepsADiscardedTransactionUntilItIsConsumed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const discarded = message.DiscardedTransactionTopic
+		r := newDirectoryRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Config.TransactionMaxChecks = 1 })
+		r.openTransaction("0")
+		r.outlastRetention()
+		r.openTransaction("1")
+		r.reopen(false)
+		r.deciding(pocketmq.TransactionUnknown)
+		r.outlastRetention()
+		r.outlastRetention()
+		assert.Contains(t, r.c.Master("broker-a").Status().Kept, pocketmq.KeptMessages{Topic: discarded, Messages: 2})
+		assert.Equal(t, numbers(2), r.receive(discarded))
+		r.outlastRetention()
+		assert.Zero(t, r.stored(discarded))
+	})
+}
