@@ -99,7 +99,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/abspath":            {},
 	"internal/advice":             {},
 	"internal/truncate":           {},
-	"internal/datadir":            {"internal/statefile": "the broker groups of compacted topics"},
+	"internal/datadir":            {"internal/statefile": "the broker groups of compacted topics", "internal/vfs": "its locks"},
 	"internal/deadline":           {},
 	"internal/metrics":            {},
 	"internal/neterr":             {},
@@ -411,6 +411,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"cmd/pocketmq": {"internal/cli": "the command tree"},
 	"internal/cli": { // with its subpackages
+		"internal/abspath":    "the directories that serve locks",
 		"internal/advice":     "texts without Go names",
 		"internal/apache":     "the keys and defaults of strict mode",
 		"internal/chaos":      "checks serve -chaos before anything starts, and runs it for mqbroker",

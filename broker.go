@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -242,6 +243,8 @@ type Broker struct {
 	log       *slog.Logger
 	life      node.Lifecycle
 	ownEvents *emitter // for cfg.OnEvent
+	locks     *datadir.Locks
+	lock      *vfs.DirLock // from locks; nil in an ephemeral cluster
 
 	run atomic.Pointer[broker.Broker] // nil until Start succeeds
 }
@@ -283,24 +286,52 @@ func newBroker(cfg BrokerConfig, w wiring) (*Broker, error) {
 // fail the start: the broker tries again every Timings.BrokerRegister. ctx limits
 // the start only.
 //
-// A directory that is in use, belongs to another broker, has a newer format or
+// A directory that is in use (ErrInUse), belongs to another broker, has a newer format or
 // holds foreign files is refused with an error that names the remedy.
 func (b *Broker) Start(ctx context.Context) error {
 	return b.life.Start(ctx, func(ctx context.Context) error {
-		accounts, err := access.Open(b.wire.sharing(ctx), b.cfg.ACL, filepath.Join(b.cfg.Dir, "config"))
+		undo, err := b.lockDir(ctx)
 		if err != nil {
 			return err
 		}
-		b.ownEvents = newEmitter(b.cfg.OnEvent)
-		run, err := broker.Start(ctx, b.runConfig(accounts.Policy(b.cfg.Cluster, b.cfg.Name)))
-		if err != nil {
-			_ = b.ownEvents.close() // the start's error matters more
-			return datadir.StartError{Dir: b.cfg.Dir, Err: err}
+		if err := b.open(ctx); err != nil {
+			return errors.Join(err, undo()) // a half-created directory would block the next start
 		}
-		b.run.Store(run)
-		b.wire.watch.Changed(node.Everything)
 		return nil
 	})
+}
+
+// lockDir precedes every use of the directory. After a failed start, undo unlocks it and removes a new one.
+func (b *Broker) lockDir(ctx context.Context) (undo func() error, err error) {
+	b.locks = cmp.Or(b.wire.locks, datadir.LocksOf(ctx))
+	switch {
+	case !b.wire.ephemeral:
+		b.lock, err = b.locks.Take(b.cfg.Dir)
+	case vfs.IsMissing(b.cfg.Dir): // an ephemeral store has its own lock, because it removes the directory
+		return vfs.Undo(b.cfg.Dir), nil
+	}
+	return b.lock.Undo, err
+}
+
+// open starts the broker in its locked directory.
+func (b *Broker) open(ctx context.Context) error {
+	accounts, err := access.Open(b.wire.sharing(ctx), b.cfg.ACL, filepath.Join(b.cfg.Dir, "config"))
+	if err != nil {
+		return err
+	}
+	b.ownEvents = newEmitter(b.cfg.OnEvent)
+	cfg := b.runConfig(accounts.Policy(b.cfg.Cluster, b.cfg.Name))
+	if b.lock != nil {
+		cfg.Store.Claim = b.lock.Claim
+	}
+	run, err := broker.Start(ctx, cfg)
+	if err != nil {
+		_ = b.ownEvents.close() // the start's error matters more
+		return datadir.StartError{Dir: b.cfg.Dir, Err: err}
+	}
+	b.run.Store(run)
+	b.wire.watch.Changed(node.Everything)
+	return nil
 }
 
 // runConfig distributes the config over the broker's parts.
@@ -373,7 +404,7 @@ func (b *Broker) Close() error { return b.stop((*broker.Broker).Close) }
 // stop ends the broker in one of the ways that broker.Broker offers.
 func (b *Broker) stop(how func(*broker.Broker) error) error {
 	return b.life.Close(func() error {
-		return errors.Join(how(b.run.Load()), b.ownEvents.close())
+		return errors.Join(how(b.run.Load()), b.locks.Return(b.lock), b.ownEvents.close())
 	}, func() error {
 		if err := b.run.Load().WaitUserCode(); err != nil {
 			return err

@@ -72,6 +72,7 @@ type wiring struct {
 	strict     bool            // ClusterConfig.Strict
 	hasGroup   func(name string) bool
 	clusterDir string
+	locks      *datadir.Locks
 
 	// For brokers only.
 	groupSize    int                    // members of the broker group; 0 = unknown
@@ -91,6 +92,8 @@ const clusterLabel = "pocketmq-cluster"
 // name server and every slave without a backlog is in sync. After an error nothing
 // is left running. ctx limits the start only. In memory it takes no virtual time
 // unless a slave has to catch up.
+//
+// If another cluster runs one of its brokers in ClusterConfig.Dir, it returns ErrInUse and changes nothing.
 func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -103,6 +106,7 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 	c.network, c.warnings.Copy = networkOf(cfg.Transport), apache.CopyOf(ctx)
 	c.life.Name, c.wire.inCluster, c.wire.strict, c.wire.chaos = "cluster "+cfg.Name, true, cfg.Strict, c.newChaos()
 	c.wire.hasGroup = c.hasGroup
+	c.wire.locks = datadir.LocksOf(ctx)
 	if l, ok := pprof.Label(ctx, clusterLabel); ok {
 		c.label = l
 	} else {
@@ -137,6 +141,10 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 		return fmt.Errorf("%s is a file; ClusterConfig.Dir must be a directory or a path that does not exist yet", c.dir)
 	}
 	c.wire.clusterDir = c.dir
+	shared, err := c.lockDir(ctx)
+	if err != nil {
+		return err
+	}
 	if c.stored, err = datadir.Members(c.dir); err != nil {
 		return err
 	}
@@ -164,6 +172,9 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 		for i := range c.cfg.NameServers {
 			c.NameServer(i).run.Load().Ready()
 		}
+		if shared {
+			c.log.Warn("another cluster uses the data directory, and both write its shared files: give each its own directory", "dir", c.dir)
+		}
 		c.reportUnconfigured()
 		admin, err := NewAdmin(AdminConfig{
 			Cluster: c.cfg.Name, NameServers: c.NameServerAddrs(), Transport: c.cfg.Transport, Credentials: c.cfg.Credentials, Logger: c.cfg.Logger,
@@ -175,6 +186,23 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 		c.admin = admin
 		return admin.Start(ctx)
 	})
+}
+
+// lockDir precedes every use of the directory. shared means that a cluster with other brokers runs there.
+func (c *Cluster) lockDir(ctx context.Context) (shared bool, _ error) {
+	if c.wire.ephemeral {
+		return false, nil
+	}
+	if err := datadir.CheckComplete(c.dir); err != nil {
+		return false, err
+	}
+	var brokers []string
+	for _, g := range c.cfg.Groups {
+		for id := range int64(1 + g.Slaves) {
+			brokers = append(brokers, c.memberDir(g, id))
+		}
+	}
+	return c.wire.locks.Acquire(ctx, c.dir, brokers, c.cfg.WaitForDir)
 }
 
 func (c *Cluster) reportUnconfigured() {
@@ -343,7 +371,7 @@ func (c *Cluster) Shutdown(ctx context.Context) error {
 }
 
 // Close closes the clients started through the cluster, then the brokers, then the
-// name servers, and removes a temporary directory. It returns when all goroutines
+// name servers, and unlocks the directory or removes a temporary one. It returns when all goroutines
 // have exited, with the joined errors, including the consumers' ErrHandlersRunning.
 // Killed brokers count as closed.
 func (c *Cluster) Close() error {
@@ -366,6 +394,7 @@ func (c *Cluster) closeClients() error {
 func (c *Cluster) closeAll() error {
 	c.cancel()
 	c.wire.chaos.Stop()
+	c.wire.locks.Keep()
 	c.mu.Lock()
 	members, servers, controllers := slices.Clone(c.members), slices.Clone(c.servers), maps.Clone(c.controllers)
 	c.mu.Unlock()
@@ -398,7 +427,7 @@ func (c *Cluster) closeAll() error {
 	if c.network != nil {
 		c.network.release()
 	}
-	errs = append(errs, c.wire.events.close())
+	errs = append(errs, c.wire.events.close(), c.wire.locks.Release())
 	if c.wire.ephemeral {
 		errs = append(errs, vfs.RemoveAll(c.dir))
 	}

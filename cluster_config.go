@@ -43,6 +43,9 @@ type ClusterConfig struct {
 	// <Dir>/namesrv/ns-<number>. StartCluster resolves a relative path. With "" the
 	// cluster is ephemeral: it never syncs, and Close removes its temporary directory.
 	Dir string
+	// WaitForDir makes StartCluster wait until no other cluster uses Dir, instead of returning ErrInUse.
+	// If its context ends first, the error matches both ErrInUse and that of the context.
+	WaitForDir bool
 	// Durable, with Dir, loses no acknowledged message. It sets BrokerConfig.Durable on every broker.
 	Durable bool
 	// MaxBytes limits the directory of each broker, and is at least 4 MiB [no limit]. It is the
@@ -199,7 +202,7 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg := g.Config
 	cfg.Cluster, cfg.Name, cfg.ID, cfg.Strict, cfg.Durable = c.cfg.Name, g.Name, id, c.cfg.Strict, c.cfg.Durable
 	cfg.Addr, cfg.HAAddr = entryOr(g.Addrs, id, ""), entryOr(g.HAAddrs, id, "")
-	cfg.Dir = entryOr(g.Dirs, id, datadir.Broker(c.dir, g.Name, id))
+	cfg.Dir = c.memberDir(g, id)
 	cfg.NameServers = c.NameServerAddrs()
 	cfg.Transport, cfg.ACL, cfg.Credentials = c.transport, c.cfg.ACL, c.cfg.Credentials
 	cfg.MaxBytes = cmp.Or(cfg.MaxBytes, c.cfg.MaxBytes)
@@ -216,6 +219,10 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	maps.DeleteFunc(compacted, func(topic string, _ int) bool { return !slices.Contains(c.compacted[topic], g.Name) })
 	cfg.CompactedTopics = mergeTopics(compacted, cfg.CompactedTopics)
 	return cfg
+}
+
+func (c *Cluster) memberDir(g BrokerGroup, id int64) string {
+	return entryOr(g.Dirs, id, datadir.Broker(c.dir, g.Name, id))
 }
 
 // mergeTopics returns the topics of both maps, each with the higher queue count.

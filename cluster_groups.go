@@ -20,7 +20,7 @@ func (c *Cluster) dropper(g BrokerGroup) func() error {
 	}
 	isNew := true
 	for id := range int64(1 + g.Slaves) {
-		dir := c.memberConfig(g, id).Dir
+		dir := c.memberDir(g, id)
 		undo, isNew = append(undo, vfs.Undo(dir)), isNew && !datadir.HasLog(dir)
 	}
 	return func() error {

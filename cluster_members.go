@@ -14,7 +14,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -252,12 +251,7 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 	if err != nil {
 		return err
 	}
-	_, err = os.Stat(m.cfg.Dir)
-	fresh := os.IsNotExist(err)
 	if err := b.Start(ctx); err != nil {
-		if fresh { // a half-created directory would block the next start
-			err = errors.Join(err, vfs.RemoveAll(m.cfg.Dir))
-		}
 		return err
 	}
 	m.started = b

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker"
@@ -85,9 +83,5 @@ func (c *Cluster) discardServers() error {
 	c.members, c.stored, c.servers = nil, nil, servers[:c.cfg.NameServers]
 	clear(c.controllers)
 	c.mu.Unlock()
-	entries, err := os.ReadDir(c.dir)
-	for _, e := range entries {
-		errs = append(errs, vfs.RemoveAll(filepath.Join(c.dir, e.Name())))
-	}
-	return errors.Join(append(errs, err)...)
+	return errors.Join(append(errs, vfs.RemoveContent(c.dir, datadir.LockName))...)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/sql92"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Message is what a producer sends. Only Topic and Body are required. [message.Message] has the
@@ -106,6 +107,7 @@ var (
 	ErrExists            = admin.ErrExists               // the account exists or, with AdminConfig.Preconditions, the topic or consumer group
 	ErrFenced            = protocol.ErrFenced            // the store refuses writes after a failed write or sync, or corruption
 	ErrDiskFull          = protocol.ErrDiskFull          // the broker refuses sends for lack of space
+	ErrInUse             = store.ErrInUse                // another cluster, broker or tool has the data directory; see ClusterConfig.WaitForDir
 	ErrHandlersRunning   = protocol.ErrHandlersRunning   // closed, but user code has not returned yet
 	ErrDuplicateClient   = protocol.ErrDuplicateClient   // the group already has a client with this ID on this Transport
 	ErrNotSupported      = protocol.ErrNotSupported      // the command or feature is not implemented (3)

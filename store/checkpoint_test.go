@@ -449,7 +449,7 @@ func TestOpenAndCloseWithoutAChangeWritesNothing(t *testing.T) {
 				require.NoError(t, err)
 				info, err := e.Info()
 				require.NoError(t, err)
-				if !e.IsDir() {
+				if !e.IsDir() && e.Name() != lockName { // it gets a new owner ID
 					into[path] = info.ModTime()
 				}
 				return nil

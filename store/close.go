@@ -68,7 +68,7 @@ func (s *Store) Discard() error {
 	}
 	return s.end(func() error {
 		s.stopParts(false)
-		err := errors.Join(s.log.CloseFiles(s.log.Closer()), s.extents.Close(), s.index.Close(), vfs.Unlock(s.lock))
+		err := errors.Join(s.log.CloseFiles(s.log.Closer()), s.extents.Close(), s.index.Close(), s.lock.Unlock())
 		s.lock = nil // Windows cannot remove a directory with an open file
 		return errors.Join(err, vfs.Volatile().Remove(s.cfg.Dir))
 	})
@@ -81,9 +81,7 @@ func (s *Store) end(how func() error) error {
 		return s.ended()
 	}
 	s.closeErr = how()
-	if s.lock != nil {
-		s.closeErr = errors.Join(s.closeErr, vfs.Unlock(s.lock))
-	}
+	s.closeErr = errors.Join(s.closeErr, s.lock.Unlock())
 	close(s.closeDone)
 	return s.ended()
 }

@@ -174,6 +174,10 @@ type Config struct {
 	// was acknowledged, and their positions are reused.
 	Repaired func(cut int)
 
+	// Claim, if not nil, means that the caller holds the lock of Dir, so the store takes none. The store calls
+	// it once it has accepted the directory, and then concurrently around its writes. An error fences the store.
+	Claim func() error
+
 	// If not 0, tableEntries and indexBlocks replace the key index's constants, so that tests need fewer keys.
 	tableEntries, indexBlocks int
 	rollBlocks                uint32 // likewise

@@ -9,8 +9,9 @@ import (
 
 // Errors of [Open]. The returned error names the directory and the fix.
 var (
-	// ErrInUse reports that another open store, in any process, has locked the directory.
-	ErrInUse = errors.New("directory in use")
+	// ErrInUse reports that another open store, in any process, has locked the directory. Where locks
+	// do not exclude, it is the cause of [ErrFenced] at the store that was opened first.
+	ErrInUse = vfs.ErrInUse
 	// ErrForeign reports that the directory belongs to another broker.
 	ErrForeign = errors.New("directory belongs to another broker")
 	// ErrNewerFormat reports that a newer build wrote the directory.

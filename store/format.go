@@ -27,7 +27,7 @@ const (
 // Names inside the data directory.
 const (
 	formatName     = "FORMAT"
-	lockName       = "LOCK"
+	lockName       = vfs.LockName
 	configName     = "config" // belongs to the broker
 	commitLogName  = "commitlog"
 	queuesName     = "consumequeue"
@@ -132,26 +132,27 @@ func (i identity) String() string {
 }
 
 // claimDir creates or verifies the data directory of cfg and locks it. It changes nothing in a directory that it
-// refuses. vfs.Unlock releases the lock.
-func claimDir(cfg Config, sync vfs.FS) (*os.File, error) {
-	if err := sync.MkdirAll(filepath.Clean(cfg.Dir), 0o750); err != nil {
-		return nil, fmt.Errorf("store: create directory %s: %w", cfg.Dir, err)
+// refuses. The lock is nil with Config.Claim, and the owner in an ephemeral store.
+func claimDir(cfg Config, disk vfs.FS) (lock *vfs.DirLock, owner *vfs.Owner, err error) {
+	claim := cfg.Claim
+	if claim == nil {
+		lock, err = disk.LockDir(cfg.Dir, lockName)
+		if err != nil {
+			return nil, nil, err
+		}
+		claim = lock.Claim
 	}
-	// Check the directory before creating the lock file, and again under the lock, when its creator has finished.
-	if _, err := readIdentity(cfg.Dir); err != nil {
-		return nil, err
+	if !cfg.Throwaway {
+		owner = vfs.NewOwner(claim)
 	}
-	lock, err := vfs.Lock(filepath.Join(cfg.Dir, lockName))
-	if errors.Is(err, vfs.ErrLocked) {
-		return nil, fmt.Errorf("store: directory %s is in use by another open store; close that store or choose another directory: %w", cfg.Dir, ErrInUse)
+	err = cfg.identify(disk)
+	if err == nil {
+		err = owner.Check()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("store: lock directory %s: %w", cfg.Dir, err)
+		return nil, nil, errors.Join(err, lock.Undo())
 	}
-	if err := cfg.identify(sync); err != nil {
-		return nil, errors.Join(err, vfs.Unlock(lock))
-	}
-	return lock, nil
+	return lock, owner, nil
 }
 
 // misplaced returns the first file that has the name of a subdirectory, and the remedy.

@@ -142,9 +142,10 @@ func lockToChange(cfg Config) (vfs.FS, func() error, error) {
 	if cfg.Throwaway {
 		disk = vfs.Volatile()
 	}
-	lock, err := claimDir(cfg, disk)
+	lock, owner, err := claimDir(cfg, disk)
 	if err != nil {
 		return vfs.FS{}, nil, err
 	}
-	return disk, func() error { return vfs.Unlock(lock) }, nil
+	disk.Owner = owner
+	return disk, lock.Unlock, nil
 }

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -43,7 +42,7 @@ type Store struct {
 	recovery     recovery
 	janitor      janitor
 
-	lock      *os.File      // of the directory; nil once released
+	lock      *vfs.DirLock  // nil once released, and with Config.Claim
 	closeDone chan struct{} // closed when the store is closed
 	closeErr  error         // result of closing; set before closeDone is closed
 }
@@ -133,11 +132,12 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 		disk = disk.Tracked()
 	}
 	disk.BeforeWrite = cfg.Disk.faults().CheckSpace
-	lock, err := claimDir(cfg, disk)
+	lock, owner, err := claimDir(cfg, disk)
 	if err != nil {
 		return nil, err
 	}
 	disk.Within = cfg.Dir
+	disk.Owner = owner
 	s := newStore(cfg.fitDisk(), disk)
 	reserve := filepath.Join(cfg.Dir, reserveName)
 	if cfg.Throwaway {
@@ -147,7 +147,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.guard.ledger.reserve = s.guard.reserve
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, s.log.CloseFiles(s.log.Closer()), s.extents.Close(), s.index.Close(), vfs.Unlock(lock))
+			err = errors.Join(err, s.log.CloseFiles(s.log.Closer()), s.extents.Close(), s.index.Close(), lock.Unlock())
 		}
 	}()
 	if err := checkSubdirs(cfg.Dir); err != nil {

@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 	"net/netip"
-	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/admin"
@@ -34,7 +33,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/chaos"
-	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/internal/settings"
@@ -86,9 +84,6 @@ type parts struct {
 // openStorage opens the replication state and the store.
 func (b *Broker) openStorage() (err error) {
 	cfg := b.cfg.Store
-	if err := datadir.CheckComplete(filepath.Dir(cfg.Dir)); err != nil {
-		return err
-	}
 	if b.disk = vfs.Durable(); b.cfg.Metadata.Disk != nil { // only a Cluster simulates faults
 		b.disk = b.disk.On(b.cfg.Metadata.Disk)
 		if !cfg.Throwaway {
@@ -99,6 +94,9 @@ func (b *Broker) openStorage() (err error) {
 	b.cfg.Metadata.FS = &b.disk
 	b.cfg.Metadata.Mark = metadata.OpenDurableMark(b.cfg.Metadata)
 	cfg.ReplicateInReserve = cfg.ReplicateInReserve || b.cfg.Metadata.Mark.Any()
+	if cfg.Claim != nil {
+		b.disk.Owner = vfs.NewOwner(cfg.Claim)
+	}
 	state, stateErr := replication.LoadState(cfg.Dir, cfg.Throwaway, &b.disk, b.env.Log)
 	if stateErr == nil {
 		// Without failover, opening the store would dispatch unconfirmed records.

@@ -83,6 +83,9 @@ func (d FS) Replace(from, to string) error {
 
 // Unlink removes a file if it exists. That is not durable until the directory is synced.
 func (d FS) Unlink(path string) error {
+	if err := d.Owner.BeforeWrite(); err != nil {
+		return err
+	}
 	remove := func() error { return os.Remove(path) }
 	if err := d.revertibly(path, func() error { return d.retry(remove) }); !errors.Is(err, fs.ErrNotExist) {
 		return err

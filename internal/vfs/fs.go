@@ -21,6 +21,8 @@ type FS struct {
 	// BeforeWrite, if not nil, is called before each operation that needs space: "open",
 	// "write" or "mkdir". Its error fails the operation.
 	BeforeWrite func(op, path string) error
+	// Owner, if not nil, fails all changes once another process has the directory.
+	Owner *Owner
 	// Tracker is nil unless a power loss may be simulated.
 	Tracker *Tracker
 
@@ -65,6 +67,7 @@ func (d FS) Tracked() FS {
 	}
 	return FS{
 		Within:      d.Within,
+		Owner:       d.Owner,
 		Tracker:     tracker,
 		BeforeWrite: d.BeforeWrite,
 		SyncFile: func(f *os.File) error {
@@ -120,6 +123,9 @@ func (d FS) open(path string, flags int) (*os.File, error) {
 
 // Truncate sets the size of a file. Later writes after the new end are not durable until synced.
 func (d FS) Truncate(f *os.File, size int64) error {
+	if err := d.Owner.BeforeWrite(); err != nil {
+		return err
+	}
 	if d.Tracker != nil {
 		d.Tracker.truncated(f.Name(), size)
 	}
@@ -194,6 +200,9 @@ func (d FS) MkdirAll(dir string, perm fs.FileMode) error {
 
 // Rename moves a file or directory, and replaces an existing one.
 func (d FS) Rename(from, to string) error {
+	if err := d.Owner.BeforeWrite(); err != nil {
+		return err
+	}
 	replaced := false
 	if d.Tracker != nil {
 		_, err := os.Lstat(to)
@@ -208,6 +217,9 @@ func (d FS) Rename(from, to string) error {
 
 // Remove removes a file, or a directory with its content. A missing path is not an error.
 func (d FS) Remove(path string) error {
+	if err := d.Owner.BeforeWrite(); err != nil {
+		return err
+	}
 	err := d.retry(func() error { return os.RemoveAll(path) })
 	if err == nil && d.Tracker != nil {
 		d.Tracker.removed(path)
@@ -238,6 +250,9 @@ func (d FS) Untrack(path string) {
 }
 
 func (d FS) beforeWrite(op, path string) error {
+	if err := d.Owner.BeforeWrite(); err != nil {
+		return err
+	}
 	if d.BeforeWrite == nil {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 // Undo returns a function that removes path if it does not exist now, and otherwise the entries that are
 // added to it meanwhile.
 func Undo(path string) func() error {
-	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+	if IsMissing(path) {
 		return func() error { return RemoveAll(path) }
 	}
 	before, err := os.ReadDir(path)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/abspath"
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/datadir"
@@ -39,6 +40,7 @@ type Servers struct {
 	watches     []*registrationWatch // of brokers
 	transport   pocketmq.Transport
 	links       *linkfault.Table
+	locks       datadir.Locks
 	chaos       *chaos.Engine // nil except for mqbroker
 	port        listen.Port   // nil without -listen
 	tempDir     string        // removed by stop
@@ -63,6 +65,7 @@ func startServers(ctx context.Context, f *conf.Flags, s *conf.Settings, port *li
 	if f.IsScript() {
 		ctx = run.prepareScript(ctx, f, s, log)
 	}
+	ctx = datadir.WithLocks(ctx, &run.locks)
 	if !s.AsCluster {
 		return run, run.startEach(ctx, s, dir, transport, log)
 	}
@@ -88,6 +91,9 @@ func (run *Servers) setTransport(s *conf.Settings, port *listen.PortConfig) {
 
 // startEach starts the servers one by one, with the directories of a Cluster.
 func (run *Servers) startEach(ctx context.Context, s *conf.Settings, dir string, t pocketmq.Transport, log *slog.Logger) error {
+	if err := run.lockBrokers(ctx, s, dir); err != nil {
+		return err
+	}
 	for i, n := range s.NameServers {
 		name := fmt.Sprintf("ns-%d", i)
 		cfg := pocketmq.NameServerConfig{
@@ -128,6 +134,20 @@ func (run *Servers) startEach(ctx context.Context, s *conf.Settings, dir string,
 		}
 	}
 	return nil
+}
+
+// lockBrokers locks the brokers' directories. Processes with different servers may share dir.
+func (run *Servers) lockBrokers(ctx context.Context, s *conf.Settings, dir string) error {
+	var dirs []string
+	for _, b := range s.Brokers {
+		own, err := abspath.Resolve(cmp.Or(b.Config.Dir, datadir.Broker(dir, b.Config.Name, b.Config.ID)))
+		if err != nil {
+			return err
+		}
+		dirs = append(dirs, own)
+	}
+	_, err := run.locks.Acquire(ctx, "", dirs, false)
+	return err
 }
 
 func (run *Servers) startChaos(ctx context.Context, spec chaos.Spec, note func(format string, args ...any)) error {
@@ -184,6 +204,7 @@ func (run *Servers) stop(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, shutdownLimit)
 	defer cancel()
+	run.locks.Keep()
 	left := run.allBrokers()
 	for len(left) > 0 {
 		next := slices.DeleteFunc(slices.Clone(left), func(b *pocketmq.Broker) bool { return b.Role() != pocketmq.RoleMaster })
@@ -202,6 +223,7 @@ func (run *Servers) stop(ctx context.Context) error {
 	if run.port != nil {
 		errs = append(errs, run.port.Close())
 	}
+	errs = append(errs, run.locks.Release())
 	if run.tempDir != "" {
 		errs = append(errs, vfs.RemoveAll(run.tempDir))
 	}

@@ -70,6 +70,9 @@ func (c *Log) Add(buf []byte, at, size int, pos, synced int64) {
 func (c *Log) Commit() error {
 	f := c.active
 	c.Faults.Delay()
+	if err := c.Disk.Owner.BeforeWrite(); err != nil {
+		return err
+	}
 	err := c.Faults.UseSpace(f.Path, c.pending)
 	if err == nil {
 		err = f.WAL.Load().WriteBatch(&c.batch)
@@ -95,7 +98,7 @@ func (c *Log) Roll(now int64) error {
 	h := c.Origin
 	old := c.active
 	if old != nil {
-		if err := old.checkPath(); err != nil { // the WAL would create the missing directories
+		if err := cmp.Or(old.checkPath(), c.Disk.Owner.Check()); err != nil { // the WAL would create the missing directories
 			return err
 		}
 		h.Base = c.written.Load() + 1
@@ -271,7 +274,8 @@ func (c *Log) Sync() error {
 		if c.Faults.Delay(); c.PoweredOff.Load() {
 			return vfs.ErrClosed
 		}
-		if err := cmp.Or(c.Disk.SyncFile(f.rw), f.checkPath()); err != nil {
+		// An owner that arrives after this check finds the records.
+		if err := cmp.Or(c.Disk.SyncFile(f.rw), f.checkPath(), c.Disk.Owner.Check()); err != nil {
 			return err
 		}
 		c.publishSynced(end)
