@@ -13,6 +13,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
@@ -48,6 +49,8 @@ type Cluster struct {
 	ctx       context.Context // ends when Close begins
 	cancel    context.CancelFunc
 
+	unconfigured atomic.Pointer[[]broker.Unconfigured] // set before a broker starts
+
 	turn chan struct{} // 1 slot: one change of membership at a time
 
 	mu          sync.Mutex // guards the fields below; leaf
@@ -81,6 +84,7 @@ type wiring struct {
 	controller   replication.Controller // nil without failover
 	disk         *store.Disk
 	siblings     func() []*broker.Broker // all brokers of the cluster
+	unconfigured func() []broker.Unconfigured
 	firstStart
 }
 
@@ -106,6 +110,7 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 	c.network, c.warnings.Copy = networkOf(cfg.Transport), apache.CopyOf(ctx)
 	c.life.Name, c.wire.inCluster, c.wire.strict, c.wire.chaos = "cluster "+cfg.Name, true, cfg.Strict, c.newChaos()
 	c.wire.hasGroup = c.hasGroup
+	c.wire.unconfigured = func() []broker.Unconfigured { return *c.unconfigured.Load() }
 	c.wire.locks = datadir.LocksOf(ctx)
 	if l, ok := pprof.Label(ctx, clusterLabel); ok {
 		c.label = l
@@ -208,8 +213,8 @@ func (c *Cluster) lockDir(ctx context.Context) (shared bool, _ error) {
 func (c *Cluster) reportUnconfigured() {
 	for _, u := range c.Status().Unconfigured {
 		name := node.BrokerName(u.Group, u.ID)
-		c.log.Warn("the data directory holds a broker that is not configured, so its messages are not served: configure it again, or remove its directory",
-			"node", name, "dir", u.Dir)
+		c.log.Warn("the data directory holds a broker that is not configured, so its messages are not served: "+
+			"configure it again until they are consumed, and then remove its directory", "node", name, "dir", u.Dir)
 		c.wire.events.emit(name, func(b EventBase) Event { return UnconfiguredBrokerFound{b, u} })
 	}
 }

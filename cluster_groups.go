@@ -2,6 +2,7 @@ package pocketmq
 
 import (
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker"
@@ -69,16 +70,36 @@ func (c *Cluster) listGroups() (err error) {
 	for _, g := range c.cfg.Groups {
 		names = append(names, g.Name)
 	}
+	dirs := make(map[string][]string) // of the unconfigured groups
 	for _, m := range c.stored {
-		names = append(names, m.Group)
+		if !slices.Contains(names, m.Group) {
+			dirs[m.Group] = append(dirs[m.Group], m.Dir)
+		}
 	}
 	c.mu.Unlock()
+	c.readUnconfigured(dirs)
+	unconfigured := slices.Collect(maps.Keys(dirs))
+	compacted := slices.Collect(maps.Keys(c.cfg.CompactedTopics))
 	for i := range c.NameServerAddrs() {
 		if s := c.NameServer(i); s.life.Check() == nil {
-			err = errors.Join(err, s.run.Load().SetEmbedded(c.cfg.Name, names))
+			err = errors.Join(err, s.run.Load().SetEmbedded(c.cfg.Name, names, unconfigured, compacted))
 		}
 	}
 	return err
+}
+
+// readUnconfigured reads the settings of broker groups from their directories.
+func (c *Cluster) readUnconfigured(dirs map[string][]string) {
+	var groups []broker.Unconfigured
+	for _, name := range slices.Sorted(maps.Keys(dirs)) {
+		group, err := broker.ReadUnconfigured(name, dirs[name])
+		if err != nil {
+			c.log.Warn("the settings of an unconfigured broker group are unreadable: check the retention of topics, and the subscriptions",
+				"broker", name, "err", err)
+		}
+		groups = append(groups, group)
+	}
+	c.unconfigured.Store(&groups)
 }
 
 // listsOnly reports whether the name servers know no broker groups besides these.

@@ -33,8 +33,8 @@ func (*DeferChangeRequest) Info() Info                    { return Info{Code: Co
 // DeferChangeResponse confirms that a name server has saved the change.
 type DeferChangeResponse struct{}
 
-// CatchUpRequest gives a broker a list of broker groups that has changes for it. Without a list,
-// the broker reads that of its name servers.
+// CatchUpRequest makes a broker read the list of broker groups at its name servers. If one does not
+// respond, it takes List, provided that has the addresses that it knows.
 type CatchUpRequest struct{ List []byte }
 
 func (*CatchUpRequest) response(*CatchUpResponse) {}

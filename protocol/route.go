@@ -66,7 +66,8 @@ type GetClusterInfoResponse struct {
 	Brokers []BrokerData
 
 	// Stopped has the listed broker groups that lack a master or have changes to apply, with the
-	// last address of that master. It is a PocketMQ extension.
+	// last address of that master. A group that its Cluster no longer configures has no Addrs.
+	// It is a PocketMQ extension.
 	Stopped []BrokerData
 }
 

@@ -13,6 +13,8 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -117,8 +119,13 @@ func TestACrashAfterTheStartHidesNoTopicOfAnUnconfiguredGroup(t *testing.T) {
 				synctest.Wait()
 				require.NoError(t, os.CopyFS(crashed, os.DirFS(dir)))
 
-				_, err := run(t, pocketmq.ClusterConfig{Dir: crashed, Groups: groups("kept")}).Admin().TopicStats(t.Context(), "U")
-				assert.ErrorContains(t, err, "old has no master")
+				stop(t, run(t, pocketmq.ClusterConfig{Dir: crashed, Groups: groups("kept")}))
+				data, err := statefile.Read(filepath.Join(crashed, "brokerlist", "ns-0.json"))
+				require.NoError(t, err)
+				list, err := brokerlist.Decode(data)
+				require.NoError(t, err)
+				require.Contains(t, list, "old")
+				assert.True(t, list["old"].MayHave("U"))
 			})
 		})
 	}
@@ -250,7 +257,7 @@ func TestANewGroupCopiesTheSettingsWhateverHappensBefore(t *testing.T) {
 	for name, meanwhile := range map[string]func(*testing.T, *pocketmq.Cluster){
 		"UpdateGroup": func(t *testing.T, c *pocketmq.Cluster) {
 			require.NoError(t, c.Admin().CreateSubscription(t.Context(), "g", "T"))
-			assert.ErrorContains(t, c.Admin().UpdateGroup(t.Context(), "g", pocketmq.GroupUpdate{RetryQueues: new(2)}), "old is stopped")
+			assert.NoError(t, c.Admin().UpdateGroup(t.Context(), "g", pocketmq.GroupUpdate{RetryQueues: new(2)}))
 		},
 		"an election": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.Kill("new", 0)) },
 	} {
@@ -290,6 +297,7 @@ func TestADeferredChangeCancelsNoCopyOfOtherSettings(t *testing.T) {
 		defer b.Close()
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{ReadQueues: new(2)}))
 		require.NoError(t, c.Admin().SetConsumeMode(ctx, "g", "T", pocketmq.ConsumeMode{Pop: true}))
+		assert.ErrorContains(t, c.Admin().UpdateGroup(ctx, "g", pocketmq.GroupUpdate{RetryQueues: new(2)}), "broker-a is stopped")
 		require.NoError(t, c.Restart(ctx, "broker-a", 0))
 		time.Sleep(10 * time.Second)
 		assert.Equal(t, 99, retriesAt(t, c, b))

@@ -140,7 +140,7 @@ func (a *Admin) reachOthers(ctx context.Context, q protocol.RequestOf[protocol.C
 		}
 	}
 	update, _ := q.(*protocol.UpdateUserRequest)
-	for _, b := range stopped {
+	for _, b := range configured(stopped) {
 		if hasSecret := q.Info().Code == protocol.CodeCreateUser || update != nil && !update.Secret.IsZero(); hasSecret &&
 			len(routed) > 0 && b.Cluster == routed[0].Cluster && !slices.Contains(changed, b.Addrs[protocol.MasterID]) {
 			return protocol.Tagged("broker group "+b.BrokerName+" is stopped, and a secret key cannot wait for it at the name servers; "+

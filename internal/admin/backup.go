@@ -22,7 +22,7 @@ func (a *Admin) Backup(ctx context.Context, dir string, skipAbsent bool, progres
 		if len(groups) == 0 {
 			return errNoMasters()
 		}
-		for _, b := range stopped {
+		for _, b := range configured(stopped) {
 			if !skipAbsent && !slices.ContainsFunc(groups, named(b.BrokerName)) {
 				return protocol.Tagged("broker group "+b.BrokerName+" has no running master, so the backup would lack its messages; "+
 					startOrRemove+", or BackupOptions.SkipAbsent to go without it", protocol.ErrNotMaster)

@@ -177,7 +177,7 @@ func (a *Admin) groupsToQuery(ctx context.Context) ([]protocol.BrokerData, error
 func (a *Admin) everyGroup(ctx context.Context) ([]protocol.BrokerData, error) {
 	return a.awaitMasters(ctx, forQuery, nil, func() ([]protocol.BrokerData, error) {
 		routed, stopped, err := a.listGroups(ctx)
-		return withStopped(routed, namesOf(stopped, nil)), err
+		return withStopped(routed, namesOf(configured(stopped), nil)), err
 	})
 }
 

@@ -192,7 +192,7 @@ func (a *Admin) CloneOffsets(ctx context.Context, from, to, topic string) (err e
 		var masters []master
 		var stopped []protocol.BrokerData
 		masters, stopped, err = a.reach(ctx, nil)
-		if err = cmp.Or(err, requireRunning(withStopped(nil, namesOf(stopped, among(masters))))); err == nil {
+		if err = cmp.Or(err, requireRunning(withStopped(nil, namesOf(configured(stopped), among(masters))))); err == nil {
 			results, err = onMasters(ctx, masters, clone)
 		}
 	} else {

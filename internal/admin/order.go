@@ -77,7 +77,7 @@ func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers 
 		if err != nil && len(stopped) > 0 && !client.CannotListAbsent(err) {
 			return err
 		}
-		for _, name := range namesOf(stopped, among(brokers)) {
+		for _, name := range namesOf(configured(stopped), among(brokers)) {
 			if parseOrderConf(old).queues(name) > 0 || slices.Contains(absent, name) {
 				c = append(c, fmt.Sprintf("%s:%d", name, queues))
 			}

@@ -23,12 +23,22 @@ const startOrRemove = "start it, or use Admin.RemoveBroker if it is gone for goo
 
 // StoppedBrokers returns the listed broker groups that are not in the routes, sorted.
 func (a *Admin) StoppedBrokers(ctx context.Context) ([]string, error) {
-	routed, stopped, err := a.listGroups(ctx)
+	return unrouted(a.listGroups(ctx))
+}
+
+// unrouted is StoppedBrokers for a result of listGroups.
+func unrouted(routed, stopped []protocol.BrokerData, err error) ([]string, error) {
 	names := namesOf(stopped, func(name string) bool { return slices.ContainsFunc(routed, named(name)) })
 	if errors.Is(err, protocol.ErrInvalidConfig) { // no broker of the cluster is registered
 		err = nil
 	}
 	return names, err
+}
+
+// configured returns the stopped groups of listGroups, without those that are only a directory in a Cluster.
+// Those get deferred changes, but fail no call.
+func configured(stopped []protocol.BrokerData) []protocol.BrokerData {
+	return slices.DeleteFunc(slices.Clone(stopped), func(b protocol.BrokerData) bool { return len(b.Addrs) == 0 })
 }
 
 // namesOf returns the names of broker groups, except those for which skip, if not nil, reports true.
@@ -63,7 +73,8 @@ func isStopped(b protocol.BrokerData) bool { return len(b.Addrs) == 0 }
 // absent returns the stopped broker groups that may have a topic. Only PocketMQ's name servers know them.
 func (a *Admin) absent(ctx context.Context, topic string) ([]string, error) {
 	if !lite.Topic(topic).HasRoute() {
-		return a.StoppedBrokers(ctx)
+		routed, stopped, err := a.listGroups(ctx)
+		return unrouted(routed, configured(stopped), err)
 	}
 	ctx, cancel := a.limit(ctx)
 	defer cancel()

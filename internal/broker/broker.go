@@ -73,6 +73,8 @@ type Config struct {
 	// Siblings returns the latest instance of every broker of a Cluster; nil outside one.
 	Siblings   func() []*Broker
 	ClusterDir string // the directory of that Cluster
+	// Unconfigured returns the broker groups of which that Cluster has only directories.
+	Unconfigured func() []Unconfigured
 }
 
 // Events receives the events of all parts.

@@ -16,8 +16,7 @@ import (
 func (b *Broker) siblingSettings(known brokerlist.List, want catchup.Wanted) (sources []catchup.Source) {
 	members := slices.DeleteFunc(slices.Clone(b.cluster()), func(other *Broker) bool { return other.env.Name == b.env.Name })
 	slices.SortFunc(members, func(a, b *Broker) int { // the one with the latest tables stands for its group
-		return cmp.Or(cmp.Compare(a.env.Name, b.env.Name), cmp.Compare(b.meta.Groups.Revision(), a.meta.Groups.Revision()),
-			cmp.Compare(b.meta.Topics.Revision(), a.meta.Topics.Revision()), cmp.Compare(a.env.ID, b.env.ID))
+		return cmp.Or(cmp.Compare(a.env.Name, b.env.Name), latestFirst(a.meta.Tables, b.meta.Tables), cmp.Compare(a.env.ID, b.env.ID))
 	})
 	for _, other := range slices.CompactFunc(members, func(a, b *Broker) bool { return a.env.Name == b.env.Name }) {
 		src := catchup.Source{Name: other.env.Name, Stopped: other.stopped(), Entry: other.listEntry(known), Attributes: map[string]protocol.Attributes{}}
@@ -31,7 +30,15 @@ func (b *Broker) siblingSettings(known brokerlist.List, want catchup.Wanted) (so
 		}
 		sources = append(sources, src)
 	}
+	for _, u := range b.unconfigured(known) {
+		sources = append(sources, u.settings(want))
+	}
 	return sources
+}
+
+// latestFirst orders the tables of a broker group's members.
+func latestFirst(a, b metadata.Tables) int {
+	return cmp.Or(cmp.Compare(b.Groups.Revision(), a.Groups.Revision()), cmp.Compare(b.Topics.Revision(), a.Topics.Revision()))
 }
 
 // inherit is the hook of catchup.Broker.Inherit.

@@ -113,9 +113,12 @@ func (b *Broker) lagSources() []progress.Source {
 	return sources
 }
 
-// currentSources is lagSources without the subscriptions that a broker group has yet to change.
+// currentSources is lagSources and the unconfigured groups, without the subscriptions that a broker group has yet to change.
 func (b *Broker) currentSources() []progress.Source {
 	sources, list := b.lagSources(), b.catchUp.List()
+	for _, u := range b.unconfigured(list) {
+		sources = append(sources, progress.Source{Knowledge: u, Name: u.name})
+	}
 	for i, src := range sources {
 		if e := list[src.Name]; len(e.Changes) > 0 && src.Name != b.env.Name {
 			sources[i].Knowledge = lagging{src.Knowledge, e}

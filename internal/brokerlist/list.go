@@ -35,7 +35,11 @@ type Entry struct {
 
 // State is the part of an Entry that a higher Version replaces as a whole.
 type State struct {
-	Version   int64  `json:"version"`
+	Version int64 `json:"version"`
+	// Unconfigured marks a group that its Cluster no longer runs. It gets deferred changes, but nothing
+	// waits for it. In this position it wins a comparison with the copy of an earlier release, which drops it.
+	Unconfigured bool `json:"unconfigured,omitempty"`
+
 	Cluster   string `json:"cluster"`
 	Addr      string `json:"addr,omitempty"`      // of a group's last master, or of the broker
 	Removed   bool   `json:"removed,omitempty"`   // by an operator; the entry stays, so that older copies lose
@@ -151,6 +155,13 @@ func (l List) HasOnly(groups []string) bool {
 		}
 	}
 	return true
+}
+
+// DropTopic removes a topic. It does not change the shared slice and map.
+func (s *State) DropTopic(topic string) {
+	s.Topics = slices.DeleteFunc(slices.Clone(s.Topics), func(t string) bool { return t == topic })
+	s.Compacted = maps.Clone(s.Compacted)
+	delete(s.Compacted, topic)
 }
 
 // Has reports whether a broker group had a topic when it left the routes, or has it as a compacted one.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,9 +29,11 @@ type joining struct {
 	Groups bool `json:"groups,omitempty"` // the settings of consumer groups, for a new broker group
 	// From has the groups outside the Cluster of a backup. A backup holds no list, so the broker lists them.
 	From []string `json:"from,omitempty"`
+	// Unconfigured is likewise for the unconfigured groups, whose directories a backup omits.
+	Unconfigured []string `json:"unconfigured,omitempty"`
 }
 
-func (j joining) isDone() bool { return !j.Groups && len(j.From) == 0 }
+func (j joining) isDone() bool { return !j.Groups && len(j.From)+len(j.Unconfigured) == 0 }
 
 // item is one thing to copy: the attributes of a topic, or as the zero value the settings of consumer groups.
 type item struct{ topic, incarnation string }
@@ -111,6 +114,7 @@ func (s *Service) BackupFiles() map[string][]byte {
 	j, list := joining{Groups: s.lacksGroups()}, s.List()
 	siblings := s.broker.Siblings(list, Wanted{})
 	j.From = slices.DeleteFunc(s.others(list), func(key string) bool { return hasSource(siblings, key) || !list[key].CatchesUp })
+	j.Unconfigured = slices.DeleteFunc(slices.Sorted(maps.Keys(list)), func(key string) bool { return !list[key].Unconfigured })
 	if j.isDone() {
 		return nil
 	}
@@ -219,9 +223,10 @@ func (s *Service) isElsewhere(key string) bool {
 	return brokerlist.IsGroup(key) && key != s.env.Name && !(s.cfg.InCluster && s.List()[key].Embedded)
 }
 
-// isOther reports whether an entry is another broker group of the cluster.
+// isOther reports whether an entry is another broker group of the cluster. Only its own Cluster can read an unconfigured one.
 func (s *Service) isOther(key string, e brokerlist.Entry) bool {
-	return brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && !e.Removed
+	readable := !e.Unconfigured || e.Embedded && s.cfg.InCluster
+	return brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && !e.Removed && readable
 }
 
 // uncopied returns the other broker groups that may have one of the items, and were not read for it.

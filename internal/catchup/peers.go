@@ -71,8 +71,10 @@ func (s *Service) visit(ctx context.Context, addrs map[string]string, f Visitor)
 // visitListed is visit for the last addresses of the matching entries, which may have stopped.
 func (s *Service) visitListed(ctx context.Context, match func(key string) bool, f Visitor) error {
 	addrs := make(map[string]string)
-	for key, e := range s.List() {
-		if match(key) && e.Addr != "" && e.Cluster == s.env.Cluster {
+	list := s.List()
+	for key, e := range list {
+		mayRun := e.Addr != "" && !list[brokerlist.GroupOf(key)].Unconfigured
+		if match(key) && mayRun && e.Cluster == s.env.Cluster {
 			addrs[key] = e.Addr
 		}
 	}

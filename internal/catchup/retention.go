@@ -2,6 +2,7 @@ package catchup
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -38,7 +39,7 @@ func (s *Service) operatorWait() string {
 		return "no messages are deleted while " + protocol.AsError(err).Remark
 	}
 	if s.broker.KeepUnconsumed && s.Unheard() {
-		return "no messages are deleted until every broker group has responded with its subscriptions: start the stopped ones, or remove them"
+		return "no messages are deleted until every broker group has responded with its subscriptions: start or remove " + strings.Join(s.unheard(), ", ")
 	}
 	return ""
 }
@@ -52,7 +53,9 @@ func (s *Service) WhyHeld() string {
 }
 
 // Unheard reports whether another broker group of PocketMQ may have subscriptions that the broker has never read.
-func (s *Service) Unheard() bool {
+func (s *Service) Unheard() bool { return len(s.unheard()) > 0 }
+
+func (s *Service) unheard() []string {
 	list := s.List()
-	return slices.ContainsFunc(s.others(list), func(key string) bool { return list[key].CatchesUp && !s.broker.Heard(key) })
+	return slices.DeleteFunc(s.others(list), func(key string) bool { return !list[key].CatchesUp || list[key].Unconfigured || s.broker.Heard(key) })
 }

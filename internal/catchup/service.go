@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,7 +52,7 @@ type Broker struct {
 	Provisional    func() []protocol.TopicConfig // returns the topics that have yet to copy their attributes
 	// Reconfigure applies the config to a topic again, or to a consumer group's subscription of it; "" = all of those.
 	Reconfigure func(topic, group string) error
-	// Siblings returns the settings of the other groups in its Cluster, sorted by name.
+	// Siblings returns the settings of the other groups in its Cluster, sorted by name, with the unconfigured ones last.
 	Siblings func(known brokerlist.List, want Wanted) []Source
 	// Inherit takes the settings that it lacks. The first ones of a consumer group win.
 	Inherit func(context.Context, []protocol.GroupConfig, map[string]brokerlist.Origin) error
@@ -109,8 +110,9 @@ func New(env node.Env, cfg Config) *Service {
 	}
 	s.rescan.Store(true)
 	s.joining = s.loadJoining()
-	for _, name := range s.joining.From { // version 0, so that any other copy of the entry wins
-		s.list = s.list.Merge(brokerlist.List{name: {State: brokerlist.State{Cluster: env.Cluster, CatchesUp: true}}})
+	for _, name := range slices.Concat(s.joining.From, s.joining.Unconfigured) { // version 0, so that any other copy of the entry wins
+		state := brokerlist.State{Cluster: env.Cluster, CatchesUp: true, Unconfigured: slices.Contains(s.joining.Unconfigured, name)}
+		s.list = s.list.Merge(brokerlist.List{name: {State: state}})
 	}
 	s.joining.Groups = s.joining.Groups || cfg.IsNew
 	s.isNew, s.configuredAt = s.joining.Groups, s.began
@@ -296,6 +298,8 @@ func (s *Service) publish(ctx context.Context, q *protocol.MergeBrokerListReques
 	return cmp.Or(err, errors.New("the broker has no name server"))
 }
 
+// catchUp prefers the broker's own name servers to the list in the request. The sender has dialed a stored
+// address, so it may belong to a copy of the cluster.
 func (s *Service) catchUp(ctx context.Context, _ *node.Session, q *protocol.CatchUpRequest) (*protocol.CatchUpResponse, error) {
 	if len(q.List) == 0 {
 		return &protocol.CatchUpResponse{}, s.Refresh(ctx)
@@ -304,6 +308,24 @@ func (s *Service) catchUp(ctx context.Context, _ *node.Session, q *protocol.Catc
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	s.merge(theirs)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout/2) // the sender waits for peerTimeout
+	defer cancel()
+	err = s.broker.NameServers(ctx, func(ctx context.Context, server protocol.Handler) error {
+		return s.exchange(ctx, server, &protocol.MergeBrokerListRequest{})
+	})
+	if err != nil && s.knowsAddrs(theirs) {
+		s.merge(theirs)
+	}
 	return &protocol.CatchUpResponse{}, nil
+}
+
+// knowsAddrs reports whether a list has every master at the address that the broker knows. A copy's run elsewhere.
+func (s *Service) knowsAddrs(theirs brokerlist.List) bool {
+	own := s.List()
+	for key, e := range theirs {
+		if s.isOther(key, e) && e.Addr != own[key].Addr {
+			return false
+		}
+	}
+	return true
 }

@@ -146,6 +146,7 @@ func (s *Server) stateOf(l brokerlist.List, name string, edit func(*brokerlist.S
 		state.Addr, state.Removed, state.Topics, state.Left, state.Compacted = addr, false, nil, 0, s.table.Compacted(name)
 		state.HadSlave = state.HadSlave || len(s.table.Members(name)) > 1
 		state.Embedded = s.cfg.Embedded != nil && s.cfg.Embedded(name)
+		state.Unconfigured = false
 	}
 	if state.Cluster == "" || !brokerlist.IsGroup(name) {
 		return nil
@@ -153,9 +154,9 @@ func (s *Server) stateOf(l brokerlist.List, name string, edit func(*brokerlist.S
 	return l.Set(name, state)
 }
 
-// noteDeparture records the topics of a broker group that has left the routes.
+// noteDeparture records the topics of a broker group whose master has left the routes. Only a master adds topics.
 func (s *Server) noteDeparture(name string, topics []string) {
-	if len(topics) > 0 && len(s.table.Members(name)) == 0 {
+	if len(topics) > 0 && s.table.Members(name)[protocol.MasterID] == "" {
 		s.noteGroup(name, saveNow, func(state *brokerlist.State) { state.Topics, state.Left = topics, time.Now().UnixMilli() })
 	}
 }
@@ -164,11 +165,7 @@ func (s *Server) noteDeparture(name string, topics []string) {
 func (s *Server) noteDeletion(topic, cluster string) {
 	for name, e := range s.list.current.Load().List {
 		if (cluster == "" || cluster == e.Cluster) && e.Has(topic) {
-			s.noteGroup(name, saveNow, func(state *brokerlist.State) {
-				state.Topics = slices.DeleteFunc(slices.Clone(state.Topics), func(t string) bool { return t == topic })
-				state.Compacted = maps.Clone(state.Compacted)
-				delete(state.Compacted, topic)
-			})
+			s.noteGroup(name, saveNow, func(state *brokerlist.State) { state.DropTopic(topic) })
 		}
 	}
 }
@@ -176,8 +173,10 @@ func (s *Server) noteDeletion(topic, cluster string) {
 // List returns the list of broker groups, also after the server has stopped.
 func (s *Server) List() brokerlist.List { return s.list.current.Load().List }
 
-// SetEmbedded lists the named broker groups of the server's Cluster, and removes its other ones.
-func (s *Server) SetEmbedded(cluster string, names []string) error {
+// SetEmbedded lists the broker groups of the server's Cluster, and removes its other ones. compacted has the
+// compacted topics of its config. One that only unconfigured groups have begins again at the configured ones.
+func (s *Server) SetEmbedded(cluster string, configured, unconfigured, compacted []string) error {
+	names := slices.Concat(configured, unconfigured)
 	list, when := s.List(), saveLater // each start lists them again
 	changes := list.Remove(func(key string, _ brokerlist.Entry) bool {
 		name := brokerlist.GroupOf(key)
@@ -188,8 +187,19 @@ func (s *Server) SetEmbedded(cluster string, names []string) error {
 		changes[key], when = e, saveNow
 	}
 	for _, name := range names {
-		if list[name].Cluster == "" { // version 0, so that any other copy of the entry wins
-			changes[name] = brokerlist.Entry{State: brokerlist.State{Cluster: cluster, CatchesUp: true, Embedded: true}}
+		state := list[name].State
+		state.Unconfigured = slices.Contains(unconfigured, name)
+		for _, topic := range compacted {
+			continues := slices.ContainsFunc(configured, func(group string) bool { return list[group].Compacted[topic] > 0 })
+			if state.Unconfigured && !continues {
+				state.DropTopic(topic)
+			}
+		}
+		switch {
+		case state.Cluster == "": // version 0, so that any other copy of the entry wins
+			changes[name] = brokerlist.Entry{State: brokerlist.State{Cluster: cluster, CatchesUp: true, Embedded: true, Unconfigured: state.Unconfigured}}
+		case state.Embedded && !state.Removed:
+			maps.Copy(changes, list.Set(name, state))
 		}
 	}
 	_, err := s.editList(when, func(brokerlist.List) brokerlist.List { return changes })
@@ -220,7 +230,11 @@ func (s *Server) stopped(routed []protocol.BrokerData) (groups []protocol.Broker
 	for name, e := range s.list.current.Load().List {
 		i := slices.IndexFunc(routed, func(b protocol.BrokerData) bool { return b.BrokerName == name })
 		if brokerlist.IsGroup(name) && !e.Removed && (i < 0 || routed[i].Addrs[protocol.MasterID] == "" || len(e.Changes) > 0 || e.Restoring) {
-			groups = append(groups, protocol.BrokerData{Cluster: e.Cluster, BrokerName: name, Addrs: map[int64]string{protocol.MasterID: e.Addr}})
+			group := protocol.BrokerData{Cluster: e.Cluster, BrokerName: name, Addrs: map[int64]string{}}
+			if !e.Unconfigured {
+				group.Addrs[protocol.MasterID] = e.Addr
+			}
+			groups = append(groups, group)
 		}
 	}
 	slices.SortFunc(groups, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
@@ -233,6 +247,10 @@ func (s *Server) absent(topic string, possibly bool) map[string]int {
 	found := make(map[string]int)
 	for name, e := range s.list.current.Load().List {
 		if !brokerlist.IsGroup(name) || e.Removed || s.table.Members(name)[protocol.MasterID] != "" || s.table.HasShare(topic, name) {
+			continue
+		}
+		holdsKeys := !possibly && e.Compacted[topic] > 0 // without its queues, they would move
+		if e.Unconfigured && !holdsKeys {
 			continue
 		}
 		onAll := slices.Contains([]string{name, e.Cluster, message.ReplyTopic(e.Cluster), message.TraceTopic}, topic)
