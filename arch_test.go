@@ -43,6 +43,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"internal/slowlock": {},
 	"internal/remark":   {},
+	"internal/risk":     {},
 	"internal/access": {
 		"internal/slowlock":    "saves are serialized",
 		"internal/lite":        "a lite topic has the permissions of its parent",
@@ -70,6 +71,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/sql92": "the parser and evaluator behind SQL",
 	},
 	"store": {
+		"internal/risk":               "warnings that threaten messages",
 		"internal/lite":               "a lite topic has one queue",
 		"internal/bufpool":            "the memory of pulled records",
 		"internal/abspath":            "directories must survive os.Chdir",
@@ -107,7 +109,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/lite":               {},
 	"internal/originprops":        {},
 	"internal/snapshot":           {"internal/statefile": "the copy of a table", "protocol": "its requests"},
-	"internal/statefile":          {"internal/slowlock": "saves are serialized", "internal/vfs": "its files", "protocol": "a table has a data version"},
+	"internal/statefile":          {"internal/risk": "warnings that threaten messages", "internal/slowlock": "saves are serialized", "internal/vfs": "its files", "protocol": "a table has a data version"},
 	"internal/vfs":                {"internal/remark": "the remarks for corrupt data"},
 	"store/internal/keyindex":     {"internal/javahash": "the hash of keys", "internal/vfs": "its files"},
 	"store/internal/consumequeue": {"internal/vfs": "its files", "message": "counts light queues"},
@@ -159,6 +161,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/statefile": "the KV configuration outlives the name server",
 	},
 	"internal/broker/topics": {
+		"internal/risk":       "warnings that threaten messages",
 		"internal/brokerlist": "what other broker groups know of a new topic",
 		"internal/lite":       "the parents of lite topics",
 		"internal/statefile":  "the topic table outlives the broker",
@@ -173,6 +176,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":           "a slave has the master's table, and its master what was committed there",
 	},
 	"internal/broker/delay": {
+		"internal/risk":             "warnings that threaten messages",
 		"internal/slowlock":         "saves are serialized",
 		"internal/node":             "wakes its delivery loop",
 		"internal/statefile":        "the delivery progress of the levels outlives the broker",
@@ -201,6 +205,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":        "sessions, routes and heartbeats",
 	},
 	"internal/consume": {
+		"internal/risk":      "warnings that threaten messages",
 		"internal/remark":    "the remarks for corrupt data",
 		"internal/slowlock":  "one change of a receipt at a time",
 		"internal/bufpool":   "the memory of cached records",
@@ -241,6 +246,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":          "pulls and sentinel errors",
 	},
 	".": {
+		"internal/risk":               "warnings that threaten messages",
 		"internal/inprocess":          "a service sees the injected faults",
 		"internal/lite":               "the names and group settings of lite topics",
 		"internal/apache":             "the policy of a mode",
@@ -505,7 +511,7 @@ var serverLayers = [][]string{
 	{"internal/chaos"},
 	{"internal/inject", "internal/settings", "internal/broker/statemark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
 	{"internal/backup", "internal/incarnation", "internal/brokerlist", "internal/snapshot"},
-	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/slowlock", "internal/remark", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/sharedsend", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/slowlock", "internal/remark", "internal/risk", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/sharedsend", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.
@@ -762,7 +768,7 @@ func TestImportsHaveNoCycleAndPublicLeavesStandAlone(t *testing.T) {
 	}
 	for _, leaf := range []string{"message", "protocol", "rebalance", "fault", "filter", "store", "ha"} {
 		for to := range allowedImports[leaf] {
-			if slices.Contains([]string{"internal/abspath", "internal/sql92", "internal/vfs", "store/internal/keyindex", "internal/bufpool", "internal/originprops", "internal/lite", "internal/javahash"}, to) {
+			if slices.Contains([]string{"internal/abspath", "internal/risk", "internal/sql92", "internal/vfs", "store/internal/keyindex", "internal/bufpool", "internal/originprops", "internal/lite", "internal/javahash"}, to) {
 				continue // these know nothing of messaging
 			}
 			assert.False(t, to == "." || strings.HasPrefix(to, "internal/"), "%s -> %s: a public leaf package must be self-contained, so that strategies and transports can be written without the rest", leaf, to)

@@ -341,6 +341,7 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 	if w.inCluster {
 		applied = datadir.BrokerList(w.clusterDir)
 	}
+	events := serverEvents{cmp.Or(w.events, b.ownEvents), node.BrokerName(cfg.Name, cfg.ID)}
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,
@@ -351,10 +352,10 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,
 		ClientScan: t.ClientScan, ClientExpire: t.ClientExpire, LockExpire: t.LockExpire,
 		Transport: access.Transport(cfg.Transport, cfg.Credentials, policy), Access: policy, Faults: w.faults, Chaos: w.chaos, Watch: w.watch,
-		Events: serverEvents{cmp.Or(w.events, b.ownEvents), node.BrokerName(cfg.Name, cfg.ID)},
+		Events: events,
 		Store: store.Config{
 			Dir: cfg.Dir, Cluster: cfg.Cluster, Broker: cfg.Name, ID: cfg.ID,
-			Throwaway: w.ephemeral, Disk: w.disk, Logger: b.log, Confirming: cfg.Failover,
+			Throwaway: w.ephemeral, Disk: w.disk, Logger: events.withRisks(b.log), Confirming: cfg.Failover,
 			FileSize: cfg.CommitLogFileSize, CacheBytes: cfg.CacheBytes, DelayLevels: slices.Concat(t.DelayLevels, t.RetryLevels),
 			SyncFlush: cfg.Flush == SyncFlush, ReadSynced: true, FlushInterval: t.FlushInterval, FlushTimeout: t.FlushTimeout,
 			Retention: cfg.Retention, RetentionBytes: cfg.RetentionBytes, MinFreeBytes: cfg.MinFreeBytes, FreeBytes: cfg.FreeBytes,

@@ -178,7 +178,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 			c.NameServer(i).run.Load().Ready()
 		}
 		if shared {
-			c.log.Warn("another cluster uses the data directory, and both write its shared files: give each its own directory", "dir", c.dir)
+			c.nodeLog(c.cfg.Name).Warn("another cluster uses the data directory, and both write its shared files: give each its own directory", "dir", c.dir)
 		}
 		c.reportUnconfigured()
 		admin, err := NewAdmin(AdminConfig{
@@ -213,10 +213,15 @@ func (c *Cluster) lockDir(ctx context.Context) (shared bool, _ error) {
 func (c *Cluster) reportUnconfigured() {
 	for _, u := range c.Status().Unconfigured {
 		name := node.BrokerName(u.Group, u.ID)
-		c.log.Warn("the data directory holds a broker that is not configured, so its messages are not served: "+
-			"configure it again until they are consumed, and then remove its directory", "node", name, "dir", u.Dir)
+		c.nodeLog(name).Warn("the data directory holds a broker that is not configured, so its messages are not served: "+
+			"configure it again until they are consumed, and then remove its directory", "dir", u.Dir)
 		c.wire.events.emit(name, func(b EventBase) Event { return UnconfiguredBrokerFound{b, u} })
 	}
+}
+
+// nodeLog returns the logger for the cluster's own warnings about a node.
+func (c *Cluster) nodeLog(name string) *slog.Logger {
+	return c.wire.events.withRisks(name, c.log.With("node", name))
 }
 
 // do runs f with the cluster's label on every goroutine that it starts.
@@ -270,6 +275,9 @@ func (c *Cluster) Status() ClusterStatus {
 		if c.member(m.Group, m.ID) == nil {
 			st.Unconfigured = append(st.Unconfigured, UnconfiguredBroker(m))
 		}
+	}
+	for _, r := range c.wire.events.risks.All() {
+		st.Risks = append(st.Risks, MessagesAtRisk{EventBase{Time: r.Time, Node: r.Node}, r.Kind, r.Text})
 	}
 	return st
 }

@@ -32,7 +32,7 @@ func (c *Cluster) Backup(ctx context.Context, dir string) error {
 			return fmt.Errorf("back up cluster %s to %s: %w", c.cfg.Name, dir, err)
 		}
 		if omitted := c.Status().Unconfigured; len(omitted) > 0 {
-			c.log.Warn("the backup omits brokers that are not configured", "brokers", omitted)
+			c.nodeLog(c.cfg.Name).Warn("the backup omits brokers that are not configured", "brokers", omitted)
 		}
 		return nil
 	})

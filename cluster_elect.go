@@ -126,7 +126,7 @@ func (c *Cluster) newController(g BrokerGroup) *controller.Controller {
 	return controller.New(controller.Config{
 		Group: g.Name, Path: datadir.Controller(c.dir, g.Name), NoSync: c.wire.ephemeral,
 		Transport: access.Transport(c.transport, c.cfg.Credentials, access.NewPolicy(c.cfg.ACL)),
-		Election:  election, Watch: c.wire.watch, Log: c.log.With("node", name),
+		Election:  election, Watch: c.wire.watch, Log: c.nodeLog(name),
 		MinInSync: g.Config.MinInSyncReplicas, ElectUnclean: g.Config.ElectUncleanMaster,
 		ElectionStarted: func(former, epoch int64, expired bool) {
 			c.wire.events.emit(name, func(b EventBase) Event { return ElectionStarted{b, g.Name, former, epoch, expired} })

@@ -94,7 +94,7 @@ func (c *Cluster) readUnconfigured(dirs map[string][]string) {
 	for _, name := range slices.Sorted(maps.Keys(dirs)) {
 		group, err := broker.ReadUnconfigured(name, dirs[name])
 		if err != nil {
-			c.log.Warn("the settings of an unconfigured broker group are unreadable: check the retention of topics, and the subscriptions",
+			c.nodeLog(c.cfg.Name).Warn("the settings of an unconfigured broker group are unreadable: check the retention of topics, and the subscriptions",
 				"broker", name, "err", err)
 		}
 		groups = append(groups, group)

@@ -45,6 +45,7 @@ func (c *Cluster) Reset(ctx context.Context) error {
 		c.wire.faults.Reset()
 		c.wire.accounts.Reset()
 		c.warnings.Clear()
+		c.wire.events.risks.Clear()
 		c.wire.chaos.Reset(ctx)
 		for _, cl := range c.startedClients() {
 			if s, ok := cl.service.(*runningService); ok {

@@ -411,7 +411,7 @@ func (cfg *ConsumerConfig) checkShared(p *configErrors) {
 // initShared adds the settings of all kinds of consumer to e and configures c with it.
 func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *emitter, e consume.Config) {
 	group, id, t := cfg.Group, newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName).ID, cfg.Timings.withDefaults()
-	e.Group, e.ClientID, e.Model, e.Logger = group, id, cfg.Model, loggerOf(cfg.Logger, "client", id)
+	e.Group, e.ClientID, e.Model, e.Logger = group, id, cfg.Model, events.withRisks(id, loggerOf(cfg.Logger, "client", id))
 	e.From, e.FromTime, e.FromEnd, e.Strategy = cfg.From.from, cfg.From.at, cfg.From.end, cfg.Strategy
 	e.InflateLimit, e.Namespace, e.OwnsResponses = cfg.InflateLimit, namespace.Name(cfg.Namespace), networkOf(cfg.Transport) != nil
 	if e.Strategy == nil {
@@ -431,7 +431,7 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	e.DelayLevels = levelsOver(t.RetryLevels, t.DelayLevels)
 	e.OnRebalanced = func(r consume.Rebalanced) {
 		events.emit(id, func(b EventBase) Event { return Rebalanced{b, group, id, r.Topic, r.Before, r.After, r.Reason} })
-		if events != nil && cfg.Model == Clustering {
+		if events.hasListener() && cfg.Model == Clustering {
 			for _, m := range events.owners.Record(cfg.Namespace+"%"+group, c.Owner(), r) {
 				events.emit(id, func(b EventBase) Event { return QueuesMoved{b, group, r.Topic, m.From, id, m.Queues, m.Reason} })
 			}

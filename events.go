@@ -1,11 +1,13 @@
 package pocketmq
 
 import (
+	"log/slog"
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -21,7 +23,7 @@ type Event interface{ Base() EventBase }
 // EventBase is common to all events.
 type EventBase struct {
 	Time    time.Time
-	Node    string // the reporting node: "ns-0", "broker-a/0" or a client ID
+	Node    string // the reporting node: "ns-0", "broker-a/0", a client ID or the name of the cluster
 	Dropped int64  // events lost before this one because OnEvent was too slow
 }
 
@@ -301,9 +303,21 @@ type TransactionDiscarded struct {
 	Reason                              string // "checks" (BrokerConfig.TransactionMaxChecks), "age" (no producer after 72 h)
 }
 
-// emitter passes events to one OnEvent function. A nil emitter drops them.
+// MessagesAtRisk reports a warning about something that threatens messages. It needs no Logger, and
+// may accompany a more specific event. A node repeats one warning at most once a minute.
+// ClusterStatus.Risks has the latest ones.
+type MessagesAtRisk struct {
+	EventBase
+	// Kind is "lost" (messages were deleted, skipped or corrupted), "unprotected" (they may be lost later)
+	// or "stalled" (they are not accepted, delivered or freed for now).
+	Kind string
+	Text string // as in the log, with its details; the wording may change
+}
+
+// emitter passes events to one OnEvent function, and keeps the risks. A nil emitter drops both.
 type emitter struct {
-	queue  *node.EventQueue[queuedEvent]
+	queue  *node.EventQueue[queuedEvent] // nil without OnEvent
+	risks  risk.List
 	owners consume.Owners
 }
 
@@ -316,7 +330,7 @@ type queuedEvent struct {
 // newEmitter starts the goroutine that calls onEvent; close ends it.
 func newEmitter(onEvent func(Event)) *emitter {
 	if onEvent == nil {
-		return nil
+		return &emitter{}
 	}
 	return &emitter{queue: node.NewEventQueue(func(e queuedEvent, dropped int64) {
 		e.base.Dropped = dropped
@@ -326,13 +340,27 @@ func newEmitter(onEvent func(Event)) *emitter {
 
 // emit queues an event of the named node. It never blocks.
 func (e *emitter) emit(source string, build func(EventBase) Event) {
-	if e != nil {
+	if e.hasListener() {
 		e.queue.Put(queuedEvent{EventBase{Time: time.Now(), Node: source}, build})
 	}
 }
 
-func (e *emitter) close() error {
+func (e *emitter) hasListener() bool { return e != nil && e.queue != nil }
+
+// withRisks returns a logger of the named node whose marked warnings become MessagesAtRisk.
+func (e *emitter) withRisks(source string, log *slog.Logger) *slog.Logger {
 	if e == nil {
+		return log
+	}
+	return risk.Logger(log, func(w risk.Warning) {
+		if e.risks.Add(risk.Entry{Warning: w, Node: source, Time: time.Now()}) {
+			e.emit(source, func(b EventBase) Event { return MessagesAtRisk{b, w.Kind, w.Text} })
+		}
+	})
+}
+
+func (e *emitter) close() error {
+	if !e.hasListener() {
 		return nil
 	}
 	return e.queue.Close()
@@ -345,6 +373,8 @@ type serverEvents struct {
 }
 
 func (s serverEvents) emit(build func(EventBase) Event) { s.to.emit(s.node, build) }
+
+func (s serverEvents) withRisks(log *slog.Logger) *slog.Logger { return s.to.withRisks(s.node, log) }
 
 func (s serverEvents) BrokerRegistered(name string, id int64, addr string) {
 	s.emit(func(b EventBase) Event { return BrokerRegistered{b, name, id, addr} })

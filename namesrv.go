@@ -123,13 +123,14 @@ func (s *NameServer) Start(ctx context.Context) error {
 		} else if s.cfg.Dir != "" {
 			listFile = filepath.Join(s.cfg.Dir, "brokerGroups.json")
 		}
+		events := serverEvents{cmp.Or(s.wire.events, s.ownEvents), s.cfg.Name}
 		run, err := namesrv.Start(ctx, namesrv.Config{
 			Name: s.cfg.Name, Addr: s.cfg.Addr, Dir: s.cfg.Dir, NoSync: s.wire.ephemeral, UpdatableKeys: s.cfg.UpdatableKeys,
 			NotifyMinBrokerID: s.cfg.NotifyMinBrokerID, ScanDelay: s.cfg.Timings.BrokerScanDelay, Scan: s.cfg.Timings.BrokerScan,
 			ListFile: listFile, Embedded: s.wire.hasGroup, AwaitReady: s.wire.inCluster, Strict: s.wire.strict,
-			Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
+			Faults: s.wire.faults, Log: events.withRisks(s.log), Closing: s.wire.closing,
 			Transport: access.Transport(s.cfg.Transport, s.cfg.Credentials, policy), Access: policy,
-			Events: serverEvents{cmp.Or(s.wire.events, s.ownEvents), s.cfg.Name},
+			Events: events,
 		})
 		if err != nil {
 			_ = s.ownEvents.close() // the start's error matters more

@@ -13,6 +13,9 @@ import (
 // ClusterStatus is a snapshot of a cluster.
 type ClusterStatus struct {
 	Unconfigured []UnconfiguredBroker // sorted by group and ID; nil = none
+	// Risks has the latest warning about each subject since the start or Reset, oldest first and at most 100.
+	// One stays after its cause has ended.
+	Risks []MessagesAtRisk
 }
 
 // UnconfiguredBroker is a broker's directory in ClusterConfig.Dir that belongs to no

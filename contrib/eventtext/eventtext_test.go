@@ -59,6 +59,7 @@ func TestEveryKindOfEventHasASentence(t *testing.T) {
 		"deleted 2 records from the start":                    mq.MessagesDeleted{From: 1, To: 2},
 		"deleted 5 messages of T that the group g":            mq.UnconsumedDeleted{Messages: 5, Topic: "T", Group: "g"},
 		"subscription of the group g to T":                    mq.SubscriptionUnconfirmed{Group: "g", Topic: "T", Err: cause},
+		"a risk to messages: text":                            mq.MessagesAtRisk{Text: "text"},
 		"found corrupt data":                                  mq.DamageFound{Err: cause},
 		"no producer came to decide it":                       mq.TransactionDiscarded{Reason: "age"},
 	} {

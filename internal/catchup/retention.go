@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -23,7 +24,7 @@ func (s *Service) HoldsRetention(forAge bool) bool {
 	_, routable := s.broker.Role()
 	wait, early := s.operatorWait(), time.Since(s.began) < reportPatience
 	if wait != "" && !early && s.warned.Swap(wait) != wait {
-		s.env.Log.Warn(wait)
+		s.env.Log.Warn(wait, risk.Stalled())
 	}
 	if behind || wait != "" || forAge && early && s.Unheard() {
 		return true

@@ -40,6 +40,8 @@ func Of(event pocketmq.Event) i18n.Text {
 			e.Node, e.Position, cmp.Or(sayIf(e.Err != nil, "is unusable: %v", e.Err), say("was empty")))
 	case pocketmq.UnconfiguredBrokerFound:
 		return say("%s has data in %s but is not configured, so its messages are not served.", e.Node, e.Dir)
+	case pocketmq.MessagesAtRisk:
+		return say("%s warns of a risk to messages: %s.", e.Node, e.Text)
 	case pocketmq.ChaosInjected:
 		return chaos(e)
 	case pocketmq.MemberJoined:

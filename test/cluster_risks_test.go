@@ -1,0 +1,84 @@
+package pocketmq_test
+
+import (
+	"context"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+func TestWhatThreatensMessagesIsVisibleWithoutALogger(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before     func(t *testing.T, dir string)
+		during     func(*testing.T, *pocketmq.Cluster)
+		kind, text string
+	}{
+		"a leftover directory": {
+			before: func(t *testing.T, dir string) { stop(t, run(t, expiringGroups(dir, false, "old"))) },
+			kind:   "stalled", text: string(filepath.Separator) + "old-0",
+		},
+		"a shared directory": {
+			before: func(t *testing.T, dir string) { run(t, expiringGroups(dir, false, "other")) },
+			kind:   "unprotected", text: "another cluster",
+		},
+		"retention": {
+			during: func(t *testing.T, c *pocketmq.Cluster) {
+				require.NoError(t, c.Admin().CreateSubscription(t.Context(), "g", "T"))
+				fillLogFiles(t, c, "a")
+				time.Sleep(pastRetention)
+			},
+			kind: "lost", text: "group=g",
+		},
+		"a consumer": {
+			during: func(t *testing.T, c *pocketmq.Cluster) {
+				fail := func(context.Context, []*pocketmq.MessageExt) error { return assert.AnError }
+				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: all("T"), Handler: fail})
+				fillLogFiles(t, c, "a")
+				time.Sleep(time.Second)
+			},
+			kind: "lost", text: "skipped",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var events eventLog
+				cfg := expiringGroups(t.TempDir(), false, "a")
+				cfg.OnEvent = events.add
+				if tc.before != nil {
+					tc.before(t, cfg.Dir)
+				}
+				c, err := startCluster(t.Context(), t, cfg)
+				require.NoError(t, err)
+				defer c.Close()
+				if tc.during != nil {
+					assert.Empty(t, c.Status().Risks)
+					tc.during(t, c)
+				}
+				synctest.Wait()
+				risks := c.Status().Risks
+				require.NotEmpty(t, risks)
+				assert.Equal(t, tc.kind, risks[0].Kind)
+				assert.Contains(t, risks[0].Text, tc.text)
+				assert.Equal(t, risks, eventsOf[pocketmq.MessagesAtRisk](&events))
+			})
+		})
+	}
+}
+
+func TestRisksNeedNoOnEventAndEndWithAReset(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, expiringGroups("", false, "a"))
+		require.NoError(t, c.Admin().CreateSubscription(t.Context(), "g", "T"))
+		fillLogFiles(t, c, "a")
+		time.Sleep(pastRetention)
+		assert.NotEmpty(t, c.Status().Risks)
+		require.NoError(t, c.Reset(t.Context()))
+		assert.Zero(t, c.Status())
+	})
+}
