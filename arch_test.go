@@ -33,7 +33,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"internal/addrpattern": {},
 	"internal/javahash":    {},
-	"internal/apache":      {"internal/truncate": "untrusted names in warnings", "protocol": "response codes", "message": "the rules of names"},
+	"internal/apache":      {"internal/risk": "mistakes that skip messages", "internal/truncate": "untrusted names in warnings", "protocol": "response codes", "message": "the rules of names"},
 	"internal/namespace": {
 		"internal/lite":    "the parents of lite topics",
 		"internal/bufpool": "the memory of converted records",

@@ -28,6 +28,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -178,7 +179,8 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 			c.NameServer(i).run.Load().Ready()
 		}
 		if shared {
-			c.nodeLog(c.cfg.Name).Warn("another cluster uses the data directory, and both write its shared files: give each its own directory", "dir", c.dir)
+			c.nodeLog(c.cfg.Name).Warn("another cluster uses the data directory, and both write its shared files: give each its own directory", "dir", c.dir,
+				risk.Unprotected())
 		}
 		c.reportUnconfigured()
 		admin, err := NewAdmin(AdminConfig{
@@ -214,7 +216,7 @@ func (c *Cluster) reportUnconfigured() {
 	for _, u := range c.Status().Unconfigured {
 		name := node.BrokerName(u.Group, u.ID)
 		c.nodeLog(name).Warn("the data directory holds a broker that is not configured, so its messages are not served: "+
-			"configure it again until they are consumed, and then remove its directory", "dir", u.Dir)
+			"configure it again until they are consumed, and then remove its directory", "dir", u.Dir, risk.Stalled())
 		c.wire.events.emit(name, func(b EventBase) Event { return UnconfiguredBrokerFound{b, u} })
 	}
 }

@@ -3,6 +3,8 @@ package pocketmq
 import (
 	"context"
 	"fmt"
+
+	"github.com/pocketmq/pocketmq/internal/risk"
 )
 
 // Backup writes the data of the running cluster to dir, which must be new, empty or an incomplete
@@ -32,7 +34,7 @@ func (c *Cluster) Backup(ctx context.Context, dir string) error {
 			return fmt.Errorf("back up cluster %s to %s: %w", c.cfg.Name, dir, err)
 		}
 		if omitted := c.Status().Unconfigured; len(omitted) > 0 {
-			c.nodeLog(c.cfg.Name).Warn("the backup omits brokers that are not configured", "brokers", omitted)
+			c.nodeLog(c.cfg.Name).Warn("the backup omits brokers that are not configured", "brokers", omitted, risk.Unprotected())
 		}
 		return nil
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -95,7 +96,7 @@ func (c *Cluster) readUnconfigured(dirs map[string][]string) {
 		group, err := broker.ReadUnconfigured(name, dirs[name])
 		if err != nil {
 			c.nodeLog(c.cfg.Name).Warn("the settings of an unconfigured broker group are unreadable: check the retention of topics, and the subscriptions",
-				"broker", name, "err", err)
+				"broker", name, "err", err, risk.Unprotected())
 		}
 		groups = append(groups, group)
 	}

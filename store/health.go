@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
@@ -95,7 +96,7 @@ func (h *health) fence(cause error) error {
 		return *h.fenced.Load()
 	}
 	h.refusalChanged()
-	h.cfg.Logger.Error("store: fenced after an I/O error; appends fail until it is repaired", "dir", h.cfg.Dir, "err", cause, "fix", fix)
+	h.cfg.Logger.Error("store: fenced after an I/O error; appends fail until it is repaired", "dir", h.cfg.Dir, "err", cause, "fix", fix, risk.Stalled())
 	h.signals.wakeFlusher()
 	h.signals.wakeJanitor()
 	return err
@@ -110,7 +111,7 @@ func (h *health) setReadOnly(path string, position int64, reason string) {
 	h.readOnly = fmt.Errorf("store: %w: commit log file %s is corrupt at position %d: %s; earlier records are readable; "+
 		"restore the file from a copy, or stop the broker and keep the readable records with pocketmq inspect --salvage",
 		ErrReadOnly, path, position, reason)
-	h.cfg.Logger.Error("store: opened read-only", "dir", h.cfg.Dir, "err", h.readOnly)
+	h.cfg.Logger.Error("store: opened read-only", "dir", h.cfg.Dir, "err", h.readOnly, risk.Lost())
 }
 
 // noteStale makes the next Open, even after a crash, rebuild queues and key index if err shows that one is corrupt.
@@ -159,7 +160,7 @@ func (h *health) noteDamage(err error) {
 	if !h.damages.add(err) {
 		return
 	}
-	h.cfg.Logger.Error("store: a read found corrupt data", "dir", h.cfg.Dir, "err", err)
+	h.cfg.Logger.Error("store: a read found corrupt data", "dir", h.cfg.Dir, "err", err, risk.Lost())
 	if h.cfg.Damaged != nil {
 		h.cfg.Damaged(err)
 	}

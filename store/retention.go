@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
@@ -161,7 +162,7 @@ func (rt *retention) failed(err error) {
 	rt.health.noteStale(err)
 	if text := err.Error(); text != rt.lastError {
 		rt.lastError = text
-		rt.cfg.Logger.Error("store: cannot delete old commit-log files; retrying later", "dir", rt.cfg.Dir, "err", err)
+		rt.cfg.Logger.Error("store: cannot delete old commit-log files; retrying later", "dir", rt.cfg.Dir, "err", err, risk.Stalled())
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/risk"
 )
 
 // The disk guard turns each measurement into a state of the ledger, and into work for retention and the cleaner.
@@ -150,7 +152,8 @@ func (g *diskGuard) setFull(full *DiskFullError) {
 	}
 	g.health.refusalChanged()
 	if full != nil {
-		g.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed", "dir", g.cfg.Dir, "free", full.Free, "min", full.Min)
+		g.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed", "dir", g.cfg.Dir, "free", full.Free, "min", full.Min,
+			risk.Stalled())
 	} else {
 		g.cfg.Logger.Info("store: enough disk space is free; appends resume", "dir", g.cfg.Dir, "free", g.free.Load())
 	}
@@ -189,7 +192,7 @@ func (g *diskGuard) excessForSpace(deletable int64) (bytes int64) {
 func (g *diskGuard) warnShort(l limit, short bool) {
 	if short && !g.warnedShort {
 		g.cfg.Logger.Warn("store: disk space is low, and deleting all old commit-log files would not free enough", "dir", g.cfg.Dir,
-			"free", l.free, "wanted", l.wanted, "log", g.log.Size())
+			"free", l.free, "wanted", l.wanted, "log", g.log.Size(), risk.Stalled())
 	}
 	g.warnedShort = short
 }
@@ -206,7 +209,7 @@ func (g *diskGuard) noteDeleted(bytes int64) {
 func (g *diskGuard) noteCapacity(capacity int64) {
 	if g.unfreed.measured(capacity, time.Now()) {
 		g.cfg.Logger.Warn("store: deleting commit-log files has freed no disk space, so no more are deleted for space; "+
-			"remove the snapshots or hard links that keep them", "dir", g.cfg.Dir, "deleted", g.unfreed.bytes)
+			"remove the snapshots or hard links that keep them", "dir", g.cfg.Dir, "deleted", g.unfreed.bytes, risk.Stalled())
 	}
 }
 

@@ -27,6 +27,14 @@ func TestWhatThreatensMessagesIsVisibleWithoutALogger(t *testing.T) {
 			before: func(t *testing.T, dir string) { run(t, expiringGroups(dir, false, "other")) },
 			kind:   "unprotected", text: "another cluster",
 		},
+		"a start without Durable": {
+			before: func(t *testing.T, dir string) {
+				c := run(t, expiringGroups(dir, true, "a"))
+				fillLogFiles(t, c, "a")
+				stop(t, c)
+			},
+			kind: "unprotected", text: "set Durable",
+		},
 		"retention": {
 			during: func(t *testing.T, c *pocketmq.Cluster) {
 				require.NoError(t, c.Admin().CreateSubscription(t.Context(), "g", "T"))

@@ -8,6 +8,11 @@ type Mistake struct {
 	Advice string // its effect, and the fix
 }
 
+// skipsMessages reports whether consumers may miss messages here too.
+func (m Mistake) skipsMessages() bool {
+	return m == DifferentSubscriptions() || m == TagHashes() || m == UnreadQueue(false) || m == NoLiteTopic()
+}
+
 // The mistakes that a broker notices.
 
 func DifferentSubscriptions() Mistake {

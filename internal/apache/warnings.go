@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
@@ -46,7 +47,11 @@ func (w *Warnings) Warn(m Mistake, subject string, details ...slog.Attr) {
 	w.mu.Unlock()
 	if !seen {
 		// Recorder relies on the order. A group without a name is inlined.
-		w.log.Warn(m.Text, LogKey, m.Name, m.Of, truncate.Name(key.subject), slog.GroupAttrs("", slices.Clone(details)...), "advice", m.Advice)
+		args := []any{LogKey, m.Name, m.Of, truncate.Name(key.subject), slog.GroupAttrs("", slices.Clone(details)...)}
+		if m.skipsMessages() {
+			args = append(args, risk.Unprotected())
+		}
+		w.log.Warn(m.Text, append(args, "advice", m.Advice)...)
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/originprops"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -164,10 +165,10 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		return nil, err
 	}
 	if err := b.meta.RequireFormat(); err != nil { // on a full disk, consumers must still drain it
-		env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err)
+		env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err, risk.Unprotected())
 	}
 	if err := b.meta.SaveMark(); err != nil { // likewise
-		env.Log.Error("the setting Durable is not recorded yet: do not start the directory without it", "err", err)
+		env.Log.Error("the setting Durable is not recorded yet: do not start the directory without it", "err", err, risk.Unprotected())
 	}
 	started := make(chan struct{})
 	defer close(started)
@@ -306,7 +307,7 @@ func (b *Broker) every(d time.Duration, f func(context.Context)) {
 func (b *Broker) persist(ctx context.Context) {
 	b.replica.ReplicateCommit(ctx, false) // groups created by their first use, and what the log has refused
 	if err := b.meta.Persist(); err != nil {
-		b.env.Log.Error("consumer offsets or group settings not persisted", "err", err)
+		b.env.Log.Error("consumer offsets or group settings not persisted", "err", err, risk.Unprotected())
 	}
 	if err := b.replica.Persist(); err != nil {
 		b.env.Log.Error("confirmed position not persisted", "err", err)

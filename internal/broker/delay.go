@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -149,7 +150,7 @@ func (l delayLog) aroundCorruption(level int, offset int64, cause error) ([][]by
 	case err == nil && v.QueueOffset() == offset && string(v.Topic()) == message.ScheduleTopic && int(v.QueueID()) == level:
 		return [][]byte{v}, offset + 1, nil
 	case l.Replica.IsLost(position, err):
-		l.Env.Log.Error("a corrupt delayed message is skipped", "level", level+1, "offset", offset, "err", err)
+		l.Env.Log.Error("a corrupt delayed message is skipped", "level", level+1, "offset", offset, "err", err, risk.Lost())
 		return nil, offset + 1, nil
 	}
 	return nil, 0, cause

@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/risk"
 )
 
 // durableCheck is how often a broker without Durable looks for the durable messages that are left.
@@ -16,7 +18,7 @@ func (b *Broker) watchDurable() {
 		return
 	}
 	b.env.Log.Warn("the directory was durable, and this start is not: its messages stay until they are consumed, but new ones may be lost; set Durable",
-		"dir", b.cfg.Store.Dir, "durableUntil", mark.Until())
+		"dir", b.cfg.Store.Dir, "durableUntil", mark.Until(), risk.Unprotected())
 	copies := mark.Copies()
 	b.every(durableCheck, func(ctx context.Context) {
 		until := mark.Until()

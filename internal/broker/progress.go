@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/metrics"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -206,7 +207,7 @@ func (b *Broker) recordMaintainer() func(context.Context) {
 	maintain := b.progress.Maintainer()
 	return func(ctx context.Context) {
 		if err := maintain(ctx, time.Now()); err != nil && ctx.Err() == nil {
-			b.env.Log.Error("subscriptions not persisted", "err", err)
+			b.env.Log.Error("subscriptions not persisted", "err", err, risk.Unprotected())
 		}
 	}
 }

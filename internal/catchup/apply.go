@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -60,7 +61,8 @@ func (s *Service) run(ctx context.Context) {
 		changes := slices.Concat(list[s.env.Node()].Changes, list[s.env.Name].Changes)
 		if pause < maxPause && 2*pause >= maxPause && len(changes) > 0 && s.broker.AwaitsLog() == nil {
 			missed, _ := json.Marshal(changes) // they were decoded
-			s.env.Log.Warn("the broker holds back requests, because it cannot apply a change that it has missed", "err", err, "missed", string(missed))
+			s.env.Log.Warn("the broker holds back requests, because it cannot apply a change that it has missed", "err", err, "missed", string(missed),
+				risk.Stalled())
 		}
 		pause = min(2*pause, maxPause)
 	}
@@ -92,7 +94,8 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 		case err == nil:
 			s.env.Log.Info("missed change applied", "request", c.Code)
 		case isRefusal(err):
-			s.env.Log.Error("a missed change was refused: check whether to make it again", "request", c.Code, "change", string(c.Body), "err", err)
+			s.env.Log.Error("a missed change was refused: check whether to make it again", "request", c.Code, "change", string(c.Body), "err", err,
+				risk.Unprotected())
 		default:
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -52,7 +53,7 @@ func (s *Service) loadJoining() (j joining) {
 			s.joiningSaved, err = data, json.Unmarshal(data, &j)
 		}
 		if err != nil {
-			s.env.Log.Error("topics and consumer groups may lack the settings of other broker groups: compare them", "err", err)
+			s.env.Log.Error("topics and consumer groups may lack the settings of other broker groups: compare them", "err", err, risk.Unprotected())
 		}
 		if found {
 			break
@@ -206,7 +207,7 @@ func (s *Service) warnOfRemovals(topics []protocol.TopicConfig) {
 	for key, names := range waiting {
 		if list[key].Removed {
 			s.env.Log.Warn("a broker group was removed before its settings were copied: check the retention of these topics, and the consumer groups",
-				"removed", key, "topics", names[:min(len(names), 10)], "count", len(names))
+				"removed", key, "topics", names[:min(len(names), 10)], "count", len(names), risk.Unprotected())
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/rebalance"
@@ -192,7 +193,7 @@ func (al *allocator) record(topic string, now checkedShares) {
 		al.log.Info("the allocation strategy assigns queues correctly again", "strategy", al.cfg.Strategy.Name(), "topic", topic)
 	default:
 		al.log.Warn("the allocation strategy assigns queues incorrectly, using it anyway",
-			"strategy", al.cfg.Strategy.Name(), "topic", topic, "found", now.found)
+			"strategy", al.cfg.Strategy.Name(), "topic", topic, "found", now.found, risk.Stalled())
 	}
 }
 

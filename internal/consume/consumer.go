@@ -11,6 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -107,7 +108,8 @@ func (c *Consumer) newClient() (Client, func() error, error) {
 		return nil, nil, err
 	}
 	if c.cfg.OffsetFile != "" && c.cfg.RandomID {
-		c.cfg.Logger.Warn("the next consumer will not find this offset file because the client ID is random; set InstanceName", "file", c.cfg.OffsetFile)
+		c.cfg.Logger.Warn("the next consumer will not find this offset file because the client ID is random; set InstanceName", "file", c.cfg.OffsetFile,
+			risk.Unprotected())
 	}
 	cfg, p := c.clientCfg, &peer{consumer: c}
 	cfg.Peer, cfg.RoutesChanged = p, c.routesChanged

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -86,14 +87,15 @@ func (w *worker) deadLetterLeading() {
 		t, waited := w.claimed[0], false
 		if wp.cfg.Model == protocol.Broadcasting {
 			wp.log.Warn("a message of a broadcasting group gets no further attempt and is skipped",
-				"queue", h.queue, "offset", t.offset, "failures", t.attempts)
+				"queue", h.queue, "offset", t.offset, "failures", t.attempts, risk.Lost())
 		} else {
 			if !wp.locks.owns(h) { // it may be another member's
 				return
 			}
 			var err error
 			if waited, err = w.storeDeadLetter(t); err != nil {
-				wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", t.offset, "delay", wp.cfg.suspension(err), "error", err)
+				wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", t.offset, "delay", wp.cfg.suspension(err), "error", err,
+					risk.Stalled())
 				return
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -219,7 +220,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 		}
 		switch {
 		case err != nil: // without a receipt it returns after its invisible time
-			pp.log.Error("a popped message cannot be read", "queue", h.queue, "error", err)
+			pp.log.Error("a popped message cannot be read", "queue", h.queue, "error", err, risk.Lost())
 		case pp.subs.foreign(h.queue, p.Msg.Topic):
 			foreign = append(foreign, items...)
 		case slices.ContainsFunc(later, p.sameQueue), undecodable != nil && pp.cfg.PopInOrder && slices.ContainsFunc(msgs, p.sameQueue):

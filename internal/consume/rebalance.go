@@ -11,6 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/rebalance"
@@ -455,7 +456,7 @@ func (rb *rebalancer) announce(ctx context.Context) error {
 		if err = rb.cfg.client.HeartbeatAll(ctx); errors.Is(err, protocol.ErrAccessDenied) {
 			rb.subs.readRetries(true, time.Now())
 		} else {
-			rb.log.Warn("access to the retry topic is denied, so resent dead letters do not arrive", "topic", rb.cfg.retryTopic)
+			rb.log.Warn("access to the retry topic is denied, so resent dead letters do not arrive", "topic", rb.cfg.retryTopic, risk.Stalled())
 		}
 		latest = rb.subs.latest()
 		rb.announced = latest

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -66,7 +67,7 @@ func (r *recorder) warn() {
 	r.table.mu.Unlock()
 	for topic, err := range r.failed {
 		r.log.Warn("a subscription is not confirmed, so its backlog may be deleted without a report: run a consumer again when the broker group is complete",
-			"topic", topic, "error", err)
+			"topic", topic, "error", err, risk.Unprotected())
 		if r.cfg.OnUnconfirmed != nil {
 			r.cfg.OnUnconfirmed(topic, err)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/filter"
 	"github.com/pocketmq/pocketmq/internal/bufpool"
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -169,7 +170,7 @@ func (d *decoder) reportLost(q message.Queue, resp *protocol.PullMessageResponse
 
 // reportUnreadable must be called before the commit offset can pass the message.
 func (d *decoder) reportUnreadable(q message.Queue, offset int64, dead bool, cause error) {
-	d.log.Error("a message cannot be read and is not delivered", "queue", q, "offset", offset, "deadLetter", dead, "error", cause)
+	d.log.Error("a message cannot be read and is not delivered", "queue", q, "offset", offset, "deadLetter", dead, "error", cause, risk.Lost())
 	d.table.mu.Lock()
 	d.stats.counters.Undecodable++
 	d.table.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -316,7 +317,8 @@ func (w *worker) setAside(bad []undecodable) (left []taken) {
 		if len(left) > 0 || !wp.locks.owns(h) {
 			left = append(left, u.taken)
 		} else if err := wp.redelivery.setAside(wp.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
-			wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", u.offset, "delay", wp.cfg.OrderlySuspend, "error", err)
+			wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", u.offset, "delay", wp.cfg.OrderlySuspend, "error", err,
+				risk.Stalled())
 			left = append(left, u.taken)
 		} else {
 			wp.table.mu.Lock()
@@ -354,7 +356,8 @@ func (w *worker) skip(done int, err error) {
 	w.releaseLocked()
 	wp.table.mu.Unlock()
 	w.wakeLoops()
-	wp.log.Warn("messages of a broadcasting group failed and are skipped", "queue", queue, "offset", first.offset, "messages", n, "error", err)
+	wp.log.Warn("messages of a broadcasting group failed and are skipped", "queue", queue, "offset", first.offset, "messages", n, "error", err,
+		risk.Lost())
 }
 
 // fail settles a claim whose handler failed. It acknowledges the messages that Done counts and

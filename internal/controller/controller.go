@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -202,7 +203,7 @@ func (c *Controller) Err() error {
 func (c *Controller) onEvent(e ha.ControllerEvent) {
 	log, s := c.cfg.Log, e.State
 	if e.Err != nil {
-		log.Error("controller cannot store its state: elections are suspended", "err", e.Err)
+		log.Error("controller cannot store its state: elections are suspended", "err", e.Err, risk.Stalled())
 		c.saveErr.Store(&e.Err)
 		return
 	}
@@ -212,7 +213,8 @@ func (c *Controller) onEvent(e ha.ControllerEvent) {
 		c.cfg.ElectionStarted(s.Master, s.Epoch, !time.Now().Before(in.LeaseEnd()))
 	}
 	for _, l := range s.Losses[min(c.reported, len(s.Losses)):] {
-		log.Error("unclean election: the new master may lack acknowledged messages", "broker", node.BrokerName(c.cfg.Group, l.ID), "epoch", l.Epoch)
+		log.Error("unclean election: the new master may lack acknowledged messages", "broker", node.BrokerName(c.cfg.Group, l.ID), "epoch", l.Epoch,
+			risk.Lost())
 		c.cfg.UncleanElection(l.ID, l.Epoch)
 	}
 	c.reported = len(s.Losses)
@@ -222,7 +224,7 @@ func (c *Controller) onEvent(e ha.ControllerEvent) {
 			"epoch", s.Epoch, "master", s.Master, "masterEpoch", s.MasterEpoch, "pending", s.Pending, "set", s.Set, "setEpoch", s.SetEpoch)
 	case e.Stuck != "":
 		log.Error("a broker has epochs or messages that the controller or the first master lacks: choose the master with Cluster.ElectUnclean",
-			"epoch", e.Lost, "why", e.Stuck)
+			"epoch", e.Lost, "why", e.Stuck, risk.Stalled())
 	}
 	c.cfg.Watch.Changed(node.Roles)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -121,7 +122,7 @@ func (s *Server) saveListLocked(data []byte) error {
 		err = l.file.Save(data)
 	}
 	if err != nil && l.err == nil {
-		s.cfg.Log.Error("the list of broker groups is not saved, so a restart forgets the stopped ones", "err", err)
+		s.cfg.Log.Error("the list of broker groups is not saved, so a restart forgets the stopped ones", "err", err, risk.Unprotected())
 	}
 	l.saved, l.err, l.exists = data, err, l.exists || err == nil
 	return err

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -49,7 +50,7 @@ func (s *Server) registerBroker(_ context.Context, session *node.Session, q *pro
 	}
 	if change.Displaced != "" {
 		s.cfg.Log.Warn("a broker has replaced a connected one in the routes, whose messages clients no longer find; if both run, "+routetable.DistinctNames,
-			"broker", q.BrokerName, "id", q.BrokerID, "addr", q.Addr, "replaced", change.Displaced)
+			"broker", q.BrokerName, "id", q.BrokerID, "addr", q.Addr, "replaced", change.Displaced, risk.Stalled())
 	}
 	if change.Registered {
 		s.warmup.brokerRegistered()
@@ -61,7 +62,8 @@ func (s *Server) registerBroker(_ context.Context, session *node.Session, q *pro
 	s.minIDChanged(change.Min)
 	list := s.noteGroup(q.BrokerName, s.registrationSaving(q), func(state *brokerlist.State) {
 		if state.Removed && !state.Embedded {
-			s.cfg.Log.Warn("a removed broker group has returned, and lacks the changes and revocations since it stopped", "broker", q.BrokerName)
+			s.cfg.Log.Warn("a removed broker group has returned, and lacks the changes and revocations since it stopped", "broker", q.BrokerName,
+				risk.Unprotected())
 		}
 		if state.Cluster == "" || state.Removed || q.BrokerID == protocol.MasterID {
 			state.Cluster, state.Removed, state.CatchesUp = q.Cluster, false, q.ListDigest != ""

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -68,7 +69,7 @@ func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) 
 			return nil, t.wrap(err)
 		}
 		if err := t.file.Damaged(); err != nil && cfg.Logger != nil {
-			cfg.Logger.Warn(t.cfg.Format.What+" restored from the backup: the last change is lost", "err", err)
+			cfg.Logger.Warn(t.cfg.Format.What+" restored from the backup: the last change is lost", "err", err, risk.Unprotected())
 		}
 		if found {
 			if t.version, t.revision, t.entries, err = t.cfg.Format.decode(data, changes); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -84,7 +85,8 @@ func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig, kept bool) error {
 		}
 	}
 	if len(readers) == 0 && !kept {
-		h.Env.Log.Warn("removed queues hold messages: raise the read queues to consume them", "topic", c.Name, "messages", stored, "readQueues", c.ReadQueues)
+		h.Env.Log.Warn("removed queues hold messages: raise the read queues to consume them", "topic", c.Name, "messages", stored, "readQueues", c.ReadQueues,
+			risk.Stalled())
 	}
 	for _, group := range readers {
 		if err := h.checkGroupDone(r, group); err != nil {
@@ -119,7 +121,8 @@ func (h *Handlers) checkGroupDone(r removal, group string) error {
 		status, err := protocol.Call(ctx, peers[clientID], &protocol.PeerConsumerStatusRequest{Group: group, Topic: r.topic})
 		switch {
 		case errors.Is(err, protocol.ErrNotSupported):
-			h.Env.Log.Warn("a consumer cannot report its offsets: removed queues may have a backlog", "topic", r.topic, "group", group, "client", clientID)
+			h.Env.Log.Warn("a consumer cannot report its offsets: removed queues may have a backlog", "topic", r.topic, "group", group, "client", clientID,
+				risk.Unprotected())
 			return nil
 		case err != nil:
 			return r.refuse("%s does not report its offsets: %v; try again, or stop it", who, err)

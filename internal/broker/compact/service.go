@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -209,7 +210,7 @@ func (w *worker) report(ctx context.Context, err error) {
 		w.complaint = ""
 	case ctx.Err() == nil && err.Error() != w.complaint:
 		w.complaint = err.Error()
-		w.env.Log.Warn("compaction failed: old log files stay until it succeeds", "err", err)
+		w.env.Log.Warn("compaction failed: old log files stay until it succeeds", "err", err, risk.Stalled())
 	}
 }
 

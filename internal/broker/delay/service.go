@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -203,7 +204,7 @@ func (s *Service) check(ctx context.Context, level int) {
 	}
 	s.mu.Unlock()
 	if err != nil && ctx.Err() == nil {
-		s.logger.Warn("a delayed message was not delivered: retrying", "level", level+1, "offset", next, "err", err)
+		s.logger.Warn("a delayed message was not delivered: retrying", "level", level+1, "offset", next, "err", err, risk.Stalled())
 	}
 }
 
@@ -250,7 +251,8 @@ func (s *Service) forward(level int, next int64, n int, change func(r *message.R
 		}
 		r, err := Restore(v)
 		if err != nil {
-			s.logger.Error("a delayed message cannot be delivered and is skipped", "level", level+1, "offset", v.QueueOffset(), "err", err)
+			s.logger.Error("a delayed message cannot be delivered and is skipped", "level", level+1, "offset", v.QueueOffset(), "err", err,
+				risk.Lost())
 			continue
 		}
 		if !s.route(level, v.QueueOffset(), &r) {

@@ -7,6 +7,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -42,7 +43,8 @@ func (s *Service) CheckBinding(ctx context.Context, group, parent string) (err e
 	case refuses && err != nil:
 		return err
 	case err != nil:
-		s.Env.Log.Warn("a group was bound without a check for messages that have no lite topic", "group", group, "topic", parent, "err", err)
+		s.Env.Log.Warn("a group was bound without a check for messages that have no lite topic", "group", group, "topic", parent, "err", err,
+			risk.Unprotected())
 	case !found && !s.hasUnnamed(parent):
 	case refuses:
 		return protocol.Errorf(protocol.InvalidParameter, "topic %s has messages without a lite topic, which group %s would never get: "+

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -163,6 +164,6 @@ func (l *Log) RestoreTopics(topics []string) {
 		return
 	}
 	if err := l.Meta.RestoreTopics(maps.All(missing)); err != nil {
-		l.Env.Log.Error("topics with pending messages were not restored: create them again", "err", err)
+		l.Env.Log.Error("topics with pending messages were not restored: create them again", "err", err, risk.Stalled())
 	}
 }

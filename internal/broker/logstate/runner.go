@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -96,7 +97,7 @@ func (r *Runner) Load(ctx context.Context, st *store.Store) {
 	}
 	if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("transactions, timers and POP are suspended until the log is restored or salvaged: %w", err)
-		r.log.Error("cannot replay the log", "err", err)
+		r.log.Error("cannot replay the log", "err", err, risk.Stalled())
 	}
 
 	r.mu.Lock()

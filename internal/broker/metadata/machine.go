@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -59,7 +60,7 @@ func (a *Machine) Apply(v message.View) {
 		last, err = a.meta.apply(c)
 	}
 	if last.position = v.Position(); err != nil {
-		a.meta.env.Log.Error("a metadata record is invalid, and is skipped", "position", last.position, "err", err)
+		a.meta.env.Log.Error("a metadata record is invalid, and is skipped", "position", last.position, "err", err, risk.Unprotected())
 		return
 	}
 	a.mu.Lock()

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -141,7 +142,7 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 	m.endDurableRun()
 	m.lostTailFile, m.savingLostTail = cfg.options(env, filepath.Join(cfg.Dir, "lostTail.json")).Open(), slowlock.New()
 	if err := m.loadLostTail(); err != nil {
-		env.Log.Error("the record of a lost tail is unreadable: consumers that were offline since may skip messages", "err", err)
+		env.Log.Error("the record of a lost tail is unreadable: consumers that were offline since may skip messages", "err", err, risk.Unprotected())
 	}
 	// A corrupt log ends early until it is salvaged, so offsets beyond it are kept.
 	if !s.ReadOnly() {

@@ -7,6 +7,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -161,7 +162,7 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 		if _, ok := m.Topics.Get(o.Topic); !ok { // deleted meanwhile
 			m.Offsets.Drop(o.Group, o.Topic, o.QueueID)
 		} else if err := m.beginSubscription(o.Group, o.Topic); err != nil {
-			m.env.Log.Warn("the subscription of a commit at a slave is not saved", "group", o.Group, "topic", o.Topic, "err", err)
+			m.env.Log.Warn("the subscription of a commit at a slave is not saved", "group", o.Group, "topic", o.Topic, "err", err, risk.Unprotected())
 		}
 		if gone := m.storage.Store().MinOffset(o.Topic, o.QueueID) - o.Offset; gone > 0 && first[Offset{Group: o.Group, Topic: o.Topic, Queue: o.QueueID}] {
 			m.hooks.Missed(o.Group, o.Topic, gone)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -78,8 +79,8 @@ func (m *Metadata) Restore(lost TableSet, loaded Revisions, s snapshot.Snapshot,
 	st := m.storage.Store()
 	stale := s.Position < st.Positions().Min-1
 	if stale {
-		m.env.Log.Warn("the slave's copy is older than the log, so later changes may be lost: " +
-			"check the retention of topics, the consumer groups, their subscriptions and offsets")
+		m.env.Log.Warn("the slave's copy is older than the log, so later changes may be lost: "+
+			"check the retention of topics, the consumer groups, their subscriptions and offsets", risk.Unprotected())
 	}
 	switch newerTopics, newerGroups := m.changedSince(s); {
 	case lost == TopicTable && !(stale && s.Topics.Revision < loaded.Topics):

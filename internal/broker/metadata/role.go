@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -68,7 +69,7 @@ func (m *Metadata) RestoreTopics(queues iter.Seq2[string, int]) error {
 	restored, err := m.Topics.EnsureQueues(time.Now(), queues, m.inferTopic)
 	for _, topic := range restored {
 		m.env.Log.Warn("topic missing from the metadata was restored from its messages",
-			"topic", topic.Name, "read", topic.ReadQueues, "write", topic.WriteQueues)
+			"topic", topic.Name, "read", topic.ReadQueues, "write", topic.WriteQueues, risk.Unprotected())
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -50,7 +51,7 @@ func (w *worker) run(ctx context.Context) {
 		switch next, err := w.round(ctx); {
 		case err != nil:
 			if backoff == 0 && ctx.Err() == nil {
-				w.Log.Env.Log.Warn("dead letters and the release of popped messages are delayed: retrying", "err", err)
+				w.Log.Env.Log.Warn("dead letters and the release of popped messages are delayed: retrying", "err", err, risk.Stalled())
 			}
 			backoff = min(max(2*backoff, firstBackoff), maxBackoff)
 			timeout = time.After(backoff)

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 )
 
 // A subscription is confirmed once the next master is sure to have it. A slave begins none, and a
@@ -86,7 +87,7 @@ func (u *unconfirmed) remove(keys ...subscriptionKey) {
 func (t *Tracker) warnUnconfirmed(key subscriptionKey, cause error) {
 	if t.unconfirmed.add(key, t.Meta.Offsets.Moves(), true) {
 		t.Env.Log.Warn("a subscription is not confirmed, so its backlog may be deleted without a report: rerun a consumer when the broker group is complete",
-			"group", key.group, "topic", key.topic, "reason", cause)
+			"group", key.group, "topic", key.topic, "reason", cause, risk.Unprotected())
 		t.Events.SubscriptionUnconfirmed(strings.Clone(key.group), strings.Clone(key.topic), cause)
 	}
 }

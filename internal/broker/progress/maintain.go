@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -119,7 +120,7 @@ func (m *maintenance) age(s Scope, r protocol.SubscriptionRecord) protocol.Subsc
 		if unused >= limit {
 			state = protocol.SubscriptionExpired
 			m.Env.Log.Warn("subscription expired, because its group has run without the topic: retention may delete its backlog, except durable messages",
-				"group", s.Group, "topic", r.Topic, "unused", unused)
+				"group", s.Group, "topic", r.Topic, "unused", unused, risk.Unprotected())
 		}
 		r, a.since = m.successor(s.Group, r, state, time.Now()), m.now
 		r.UnusedMillis = unused.Milliseconds()

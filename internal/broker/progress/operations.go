@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -79,7 +80,7 @@ func (t *Tracker) WarnIfLate(group string, deferredAt time.Time, before ...proto
 		for id := range st.QueueCount(r.Topic) {
 			if last, err := t.Storage.StoreTimeBefore(r.Topic, id, st.MaxOffset(r.Topic, id)); err != nil || last.After(deferredAt) {
 				t.Env.Log.Warn("a late deletion ends a subscription whose topic has newer messages: declare it again if the group needs them",
-					"group", group, "topic", r.Topic)
+					"group", group, "topic", r.Topic, risk.Unprotected())
 				break
 			}
 		}

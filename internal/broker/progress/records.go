@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -207,7 +208,7 @@ func (t *Tracker) Use(group string, topics ...string) {
 
 func (t *Tracker) warnUnsaved(err error) {
 	if err != nil {
-		t.Env.Log.Warn("a subscription is in force but not saved yet", "err", err)
+		t.Env.Log.Warn("a subscription is in force but not saved yet", "err", err, risk.Unprotected())
 	}
 }
 

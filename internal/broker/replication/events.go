@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -53,7 +54,8 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 		}
 	case ha.Truncated:
 		if e.Confirmed > 0 {
-			log.Warn("confirmed messages truncated after an unclean election", "from", e.From, "to", e.To, "epoch", e.Epoch, "confirmed", e.Confirmed)
+			log.Warn("confirmed messages truncated after an unclean election", "from", e.From, "to", e.To, "epoch", e.Epoch, "confirmed", e.Confirmed,
+				risk.Lost())
 		} else {
 			log.Warn("log truncated to match the master", "from", e.From, "to", e.To, "epoch", e.Epoch)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -156,7 +157,7 @@ func (r *Replica) promote(epoch int64, set []ha.Member, setEpoch int64) (*ha.Sla
 	ctx, cancel := context.WithTimeout(r.env.Tasks.Context(), r.cfg.LeaseRenew)
 	defer cancel()
 	if err := r.meta.Install(ctx, r.snapshot); err != nil {
-		r.env.Log.Warn("metadata of the former master was not imported", "err", err)
+		r.env.Log.Warn("metadata of the former master was not imported", "err", err, risk.Unprotected())
 	}
 	r.snapshot = snapshot.Snapshot{}
 	if err := r.meta.Promote(epoch, r.state.saved.Load().LostTables); err != nil {
@@ -201,7 +202,7 @@ func (r *Replica) suspectUncleanElection() error {
 
 func (r transitions) Inherit(ctx context.Context, _ int64, addr string) {
 	if err := r.fetchSnapshot(ctx, addr); err != nil && !r.stopping() {
-		r.env.Log.Warn("metadata of the former master was not fetched: its latest changes are lost", "addr", addr, "err", err)
+		r.env.Log.Warn("metadata of the former master was not fetched: its latest changes are lost", "addr", addr, "err", err, risk.Unprotected())
 	}
 }
 

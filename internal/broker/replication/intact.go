@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/remark"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -40,7 +41,7 @@ func (r *Replica) IsLost(position int64, err error) bool {
 func (r *Replica) Get(st *store.Store, q store.GetRequest) (store.GetResult, error) {
 	got, err := st.Get(q)
 	if len(got.Lost) > 0 {
-		r.env.Log.Warn("a read passes lost messages", "topic", q.Topic, "queue", q.QueueID, "first", got.Lost[0], "count", len(got.Lost))
+		r.env.Log.Warn("a read passes lost messages", "topic", q.Topic, "queue", q.QueueID, "first", got.Lost[0], "count", len(got.Lost), risk.Lost())
 	}
 	if err == nil && len(got.Records) == 0 && q.Offset >= got.Max && r.storage.ReadOnly() && r.Role().Master &&
 		!message.IsRetryTopic(q.Topic) { // its error would precede the readable messages of the group's topics
@@ -117,7 +118,7 @@ func (r *Replica) findCopy(from int64) (b ha.Batch, none bool) {
 		if len(records) > 0 && p.log.Epoch == b.Epoch {
 			b.Records = records
 			if err := r.store().RestoreRecord(ctx, from, records[0]); err != nil {
-				r.env.Log.Warn("a corrupt record is read from another replica, but not repaired", "position", from, "err", err)
+				r.env.Log.Warn("a corrupt record is read from another replica, but not repaired", "position", from, "err", err, risk.Unprotected())
 			}
 			return b, false
 		}

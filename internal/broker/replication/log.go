@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -49,7 +50,7 @@ func (l replicaLog) Read(from int64, maxBytes int) (ha.Batch, error) {
 	if lostErr != nil {
 		return ha.Batch{}, errors.Join(err, lostErr)
 	}
-	l.env.Log.Error("a record is corrupt and no replica has a copy: a slave continues without it", "position", from)
+	l.env.Log.Error("a record is corrupt and no replica has a copy: a slave continues without it", "position", from, risk.Lost())
 	b.Records = [][]byte{entry}
 	return b, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -40,7 +41,7 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 	interrupted := r.meta.Interrupted(saved.LostTables) // before the config creates their topics again
 	if r.state.topicsLost && !saved.Restoring {
 		if err := r.meta.InferTopicsAfter(0); err != nil {
-			r.env.Log.Error("topics were not restored from their messages: create them again", "err", err)
+			r.env.Log.Error("topics were not restored from their messages: create them again", "err", err, risk.Stalled())
 		}
 	}
 	if err := r.meta.CreateConfiguredTopics(); err != nil {
@@ -197,7 +198,7 @@ func (r *Replica) serveReplicasLater(ctx context.Context, l *epochListener, serv
 
 func (r *Replica) noteNoEpoch(err error) {
 	if old := r.noEpoch.Swap(&err); old == nil || (*old).Error() != err.Error() {
-		r.env.Log.Error("cannot begin a log epoch: slaves are not served until it succeeds", "err", err)
+		r.env.Log.Error("cannot begin a log epoch: slaves are not served until it succeeds", "err", err, risk.Unprotected())
 	}
 }
 
@@ -248,7 +249,7 @@ func (r *Replica) confirmsSynced() bool {
 
 func (r *Replica) serveReplicas(ctx context.Context, slaves *ha.Slaves, l net.Listener) {
 	if err := slaves.Serve(ctx, l); err != nil {
-		r.env.Log.Error("replication to slaves stopped", "err", err)
+		r.env.Log.Error("replication to slaves stopped", "err", err, risk.Unprotected())
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -275,7 +276,8 @@ func (r *Replica) restoreTables(ctx context.Context, peers []peer, lost metadata
 		case source < 0 && !r.allOthers(len(peers)):
 			return nil
 		case source < 0:
-			r.env.Log.Warn("no replica has the lost metadata: check the retention of topics, the consumer groups, their subscriptions and offsets")
+			r.env.Log.Warn("no replica has the lost metadata: check the retention of topics, the consumer groups, their subscriptions and offsets",
+				risk.Unprotected())
 		}
 		err = r.copyTable(ctx, peers[max(source, 0)], table, delays)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -151,7 +152,8 @@ func (s *State) NoteTables(saved, damaged metadata.TableSet, loaded metadata.Rev
 		missing = metadata.AllTables
 	}
 	if missing != 0 {
-		s.log.Warn("metadata files are missing: unless a slave has them, check the retention of topics, the consumer groups and their subscriptions")
+		s.log.Warn("metadata files are missing: unless a slave has them, check the retention of topics, the consumer groups and their subscriptions",
+			risk.Unprotected())
 	}
 	if next.LostTables != 0 { // the files have had guesses since
 		loaded.Topics, loaded.Groups = min(loaded.Topics, next.Loaded.Topics), min(loaded.Groups, next.Loaded.Groups)

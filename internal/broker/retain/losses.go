@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -68,7 +69,7 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 	}
 	for _, topic := range slices.Sorted(maps.Keys(early)) {
 		p.Env.Log.Warn("messages deleted before their topic's retention ended: raise RetentionBytes or free disk space",
-			"topic", topic, "messages", early[topic], "reason", why)
+			"topic", topic, "messages", early[topic], "reason", why, risk.Lost())
 		p.Events.UnconsumedDeleted("", topic, early[topic], string(why))
 	}
 }
@@ -80,7 +81,7 @@ func (p *Policy) Missed(group, topic string, messages int64) {
 
 func (p *Policy) report(lost Backlog, why store.DeletionReason) {
 	p.Env.Log.Warn("retention deleted unconsumed messages: consume them sooner, keep them longer or set KeepUnconsumed",
-		"group", lost.Group, "topic", lost.Topic, "messages", lost.Messages, "reason", why)
+		"group", lost.Group, "topic", lost.Topic, "messages", lost.Messages, "reason", why, risk.Lost())
 	p.Stats.Group(lost.Group, lost.Topic).Deleted.Add(lost.Messages)
 	p.Events.UnconsumedDeleted(lost.Group, lost.Topic, lost.Messages, string(why))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -92,7 +93,7 @@ func (w *worker) run(ctx context.Context) {
 			backoff = 0
 		} else {
 			if backoff == 0 && ctx.Err() == nil {
-				w.log.Env.Log.Warn("timers are not delivered: retrying", "err", err)
+				w.log.Env.Log.Warn("timers are not delivered: retrying", "err", err, risk.Stalled())
 			}
 			backoff = min(max(2*backoff, firstBackoff), maxSleep)
 			sleep = backoff
@@ -164,7 +165,7 @@ func (w *worker) takeDue() (records []message.Record, next int64) {
 			records, bytes = append(records, rec), bytes+len(v)
 		} else if w.retryAt.IsZero() {
 			w.retryAt = time.Now().Add(maxSleep)
-			w.log.Env.Log.Warn("a due timer cannot be delivered and stays pending", "position", position, "err", err)
+			w.log.Env.Log.Warn("a due timer cannot be delivered and stays pending", "position", position, "err", err, risk.Stalled())
 		}
 	}
 	return records, now

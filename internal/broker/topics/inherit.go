@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -84,7 +85,7 @@ func (t *Table) lookUpAgain(now time.Time, first map[string]brokerlist.Origin) {
 			}
 			return nil
 		}); err != nil {
-			t.o.Logger.Error("a new topic may lack the last change of its attributes: repeat it", "topic", name, "err", err)
+			t.o.Logger.Error("a new topic may lack the last change of its attributes: repeat it", "topic", name, "err", err, risk.Unprotected())
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -37,7 +38,7 @@ func (s *Service) discard(ctx context.Context, v message.View, reason string) er
 			return err
 		}
 		s.Log.Env.Log.Warn("unresolved transaction moved to "+rec.Topic, "topic", t.Topic,
-			"group", t.ProducerGroup, "id", truncate.Name(t.TransactionID), "reason", reason)
+			"group", t.ProducerGroup, "id", truncate.Name(t.TransactionID), "reason", reason, risk.Stalled())
 		s.Events.TransactionDiscarded(t, reason)
 		return nil
 	})
