@@ -147,6 +147,7 @@ func (c *carrier) carry(wanted Deletion) error {
 		return err
 	}
 	n := c.step(s, wanted, plan)
+	defer c.guard.ledger.endCopying()
 	if n == 0 {
 		return nil
 	}
@@ -179,25 +180,23 @@ func oldestOf(needs []need, pins []pin) int64 {
 
 // step returns how many files to empty now, or 0 if copying is not worth it or lacks the space.
 func (c *carrier) step(s *survey, wanted Deletion, plan cleaningPlan) int {
-	state := c.guard.ledger.state()
 	n := max(c.log.Search(s.files, wanted.Last+1), 0)
-	reach := s.reach(state.usable)
+	reach := s.reach(c.guard.ledger.state().usable)
 	if wanted.Reason == DeletedForSpace { // the gain may be after the wanted files
 		n = min(n, plan.stretch(s, reach))
 	} else { // copying at most half limits both the copying and the disk use
 		n = s.stretchWithin(4, min(n, reach))
 	}
-	budget := min(cmp.Or(plan.budget, maxCarryStep), state.usable)
-	n, sum := s.step(n, budget)
+	if n == 0 {
+		return 0
+	}
+	n, sum := c.guard.ledger.beginStep(s, n)
 	survivors := sum.originals
 	for _, q := range c.ruled {
 		survivors += int64(q.SurvivorCount())
 	}
 	if appendsWait := plan.least > 0; sum.originals > 0 && survivors > maxCarried && !appendsWait {
 		return 0
-	}
-	if n > 0 {
-		c.guard.ledger.beginStep(max(budget, state.load.step))
 	}
 	return n
 }

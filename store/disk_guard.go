@@ -94,11 +94,13 @@ type diskGuard struct {
 type diskProbe struct {
 	begun   time.Time
 	awaited *chan struct{}
-	seen    int64         // the last position that was dispatched then
-	written int64         // all that the log had ever held then
-	done    chan struct{} // closed when the other fields are set
-	free    int64
-	err     error
+	// The positions of the log then, and all bytes that it had ever held.
+	first, dispatched, written int64
+	logged                     int64
+
+	done chan struct{} // closed when the other fields are set
+	free int64
+	err  error
 }
 
 // active reports whether the guard has a limit to watch.
@@ -149,12 +151,12 @@ func (g *diskGuard) measure() {
 
 func (g *diskGuard) beginMeasurement() *diskProbe {
 	g.measuredAt.Store(nowMillis())
-	seen := g.dispatched()
+	probe := &diskProbe{begun: time.Now(), first: g.log.First(), dispatched: g.dispatched(), written: g.log.Written()}
 	g.ledger.beginMeasurement(g.nextPosition())
-	probe := &diskProbe{begun: time.Now(), seen: seen, awaited: g.awaited.Swap(nil)}
+	probe.awaited = g.awaited.Swap(nil)
 	if files := g.log.Files(); len(files) > 0 {
 		last := files[len(files)-1]
-		probe.written = last.Header.Bytes + last.Bytes()
+		probe.logged = last.Header.Bytes + last.Bytes()
 	}
 	return probe
 }
@@ -200,7 +202,7 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 	} else {
 		free = min(free, math.MaxInt64/4) // so that sums cannot overflow
 		g.diskFree.Store(max(free, 1))
-		g.noteCapacity(free + probe.written)
+		g.noteCapacity(free + probe.logged)
 		state.limits = append(state.limits, g.cfg.diskLimit(free))
 		state.usable = g.usableBytes(free)
 	}
@@ -208,7 +210,7 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 		state.used = g.dirBytes() + g.reserve.Lent()
 		state.limits = append(state.limits, g.cfg.dirLimit(state.used))
 	}
-	g.apply(state, probe.seen)
+	g.apply(state, probe)
 	if probe.awaited != nil {
 		g.measuring = append(g.measuring, *probe.awaited)
 	}

@@ -14,23 +14,32 @@ import (
 // maxLargestRecord is the size up to which isFar allows for large records.
 const maxLargestRecord = 64 << 20
 
-// apply applies a measurement that has seen the records up to a position.
-func (g *diskGuard) apply(state *spaceState, seen int64) {
+// apply completes a state that has only its limits, and publishes it.
+func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	d := g.ledger.demands(0)
 	near := slices.ContainsFunc(state.limits, func(l limit) bool { return !g.isFar(l, d) })
 	g.near.Store(near)
+	var s *survey
 	if near && g.count != nil {
-		if s, err := g.count(); err == nil {
-			d = g.ledger.demands(s.fanOut)
-			g.plan(state, s, d)
-		} else { // retention reports the error, and cannot delete anything
+		var err error
+		if s, err = g.count(); err != nil { // retention reports the error, and cannot delete anything
 			state.load = g.ledger.state().load
 			state.load.gain = 0
 		}
 	}
-	state.floors = floorsOf(state, d)
+	hasDeleted := g.log.First() != probe.first
+	isSettled := !hasDeleted && g.nextPosition()-1 <= probe.dispatched
+	if s != nil {
+		d = g.ledger.demands(s.fanOut)
+		g.plan(state, s, d, isSettled)
+	} else {
+		state.floors = g.floorsOf(state, isSettled)
+	}
+	if hasDeleted {
+		g.signals.wakeJanitor()
+	}
 	g.fresh = state
-	g.ledger.publish(state, seen)
+	g.ledger.publish(state, probe.written, probe.dispatched)
 	g.verdict = &verdict{full: g.noteTightest(state, d)}
 	if g.health.full.Load() != nil {
 		g.setFull(g.verdict.full)
@@ -48,28 +57,38 @@ func (g *diskGuard) isFar(l limit, d demands) bool {
 	return l.free >= max(l.wanted+worst.debt, l.needed(worst)+d.refused+l.min/4)
 }
 
-func floorsOf(state *spaceState, d demands) (list []floors) {
+// floorsOf returns the floors of each limit. A measurement is settled if no append or deletion has
+// overlapped it. Any other may count a copy and its original as live, or miss freed space. It must
+// not lower the room, because a false deficit would give the cleaner's share away. In a true one,
+// the higher floors refuse appends, and so a settled measurement follows.
+func (g *diskGuard) floorsOf(state *spaceState, isSettled bool) (list []floors) {
+	last := g.ledger.state()
 	for _, l := range state.limits {
-		ld := state.load
-		// The bytes of the cleaner's step count as free, and so they are no gain as well.
-		borrowed := min(d.borrowed, ld.gain)
-		l.free += borrowed
-		ld.gain -= borrowed
-		list = append(list, l.floors(ld))
+		room := l.room(state.load)
+		i := slices.IndexFunc(last.limits, func(other limit) bool { return other.ofDir == l.ofDir })
+		if !isSettled && i >= 0 {
+			room = max(room, last.floors[i].room)
+		}
+		list = append(list, l.floors(state.load, room))
 	}
 	return list
 }
 
-// plan sets the load and the plan of a state.
-func (g *diskGuard) plan(state *spaceState, s *survey, d demands) {
+// plan sets the load, the floors and the plan of a state.
+func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool) {
 	reach := s.reach(state.usable)
 	dirWantsSpace := slices.ContainsFunc(state.limits, func(l limit) bool { return l.ofDir && l.free < l.wanted })
 	if g.unfreed.isPaused(time.Now()) && !dirWantsSpace { // copies would only take more of the disk
 		reach = 0
 	}
-	state.load = s.load(g.cfg, reach)
-	ld, plan := state.load, cleaningPlan{budget: maxCarryStep}
-	for i, f := range floorsOf(state, d) {
+	ld := s.load(g.cfg, reach)
+	hidden := s.hiddenDebt(max(g.log.Search(s.files, d.stepEnd), 0), d.borrowed)
+	ld.debt += hidden
+	ld.gain += hidden
+	state.load = ld
+	state.floors = g.floorsOf(state, isSettled)
+	plan := cleaningPlan{budget: maxCarryStep}
+	for i, f := range state.floors {
 		l := state.limits[i]
 		spare := l.free - l.reserved(ld)
 		plan.budget = min(plan.budget, max(l.shares(ld).cleaning-l.unit()/2, spare/2))

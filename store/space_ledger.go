@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -16,12 +17,11 @@ type ledger struct {
 
 	mu struct { // taken after appender.mu, and before the lock of reserve
 		sync.Mutex
-		state    *spaceState
-		unseen   []admitted // oldest first; the last one grows
-		borrowed int64      // by the cleaner's step, whose files are not deleted yet
-		credit   int64      // what the step in progress may still borrow
-		fanOut   int64      // the most light queues of a record
-		refusal  refusal
+		state   *spaceState
+		unseen  []admitted // oldest first; the last one grows
+		step    cleaningStep
+		fanOut  int64 // the most light queues of a record
+		refusal refusal
 	}
 }
 
@@ -41,6 +41,21 @@ type cleaningPlan struct {
 	least  int64 // the least gain that is worth copying the whole log; 0 while no append waits
 	budget int64 // of one step
 	rolls  bool  // only the last file is worth it
+}
+
+// cleaningStep is the cleaner's step, until its files are deleted.
+type cleaningStep struct {
+	end       int64 // the first position after its files
+	unwritten int64 // of its copies; other appends must leave these bytes
+	borrowed  int64 // written bytes, which count as free for other appends
+	credit    int64 // what it may still borrow
+}
+
+func (s *cleaningStep) wrote(bytes int64) {
+	borrowed := min(bytes, s.credit)
+	s.credit -= borrowed
+	s.borrowed += borrowed
+	s.unwritten = max(s.unwritten-bytes, 0)
 }
 
 // admitted sums up the appends between two measurements.
@@ -79,9 +94,7 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	last.add(admitted{cost: k, largestBatch: k.keptBytes(), end: end})
 	l.mu.fanOut = max(l.mu.fanOut, int64(len(b.light)/len(b.records)))
 	if p == ForCleaning {
-		borrowed := min(k.bytes, l.mu.credit)
-		l.mu.credit -= borrowed
-		l.mu.borrowed += borrowed
+		l.mu.step.wrote(k.bytes)
 	}
 	return nil
 }
@@ -111,7 +124,7 @@ func (l *ledger) unseenLocked() (sum admitted) {
 func (l *ledger) hasUnseen() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.unseenLocked().bytes > 0
+	return l.unseenLocked().end > 0
 }
 
 func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
@@ -121,16 +134,16 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 		var floor int64
 		switch {
 		case p == ForMessage:
-			free += l.mu.borrowed
-			floor = l.messageFloor(lim, unseen, k)
+			floor = max(l.messageFloor(lim, unseen, k), l.stepFloor(lim, free, k))
+			free += l.mu.step.borrowed
 		case p == ForCleaning && lim.ofDir:
 			continue
-		case p == ForCleaning || l.mayUseLastBytes(state.floors[i], p, serves):
+		case p == ForCleaning || l.mayUseLastBytes(state.floors[i], k, p, serves):
 			free += l.reserve.Lent()
 			floor = fitFloor(k.bytes)
 		default:
-			free += l.mu.borrowed
-			floor = max(state.floors[i].of(p)+unseen.later+k.later+k.bytes, lim.least(k.bytes+l.mu.borrowed))
+			floor = max(state.floors[i].of(p)+unseen.later+k.later+k.bytes, l.stepFloor(lim, free, k))
+			free += l.mu.step.borrowed
 		}
 		if free >= floor {
 			continue
@@ -160,12 +173,15 @@ func (l *ledger) isOversized(lim limit, k cost) bool {
 	return isLarge && emptyDir+k.bytes+max(lim.reserved(alone), lim.min-lim.min/4) > size
 }
 
-// least returns the free space that a write needs whatever its share: a disk cannot be exceeded.
-func (l limit) least(bytes int64) int64 {
-	if l.ofDir {
+// stepFloor returns the free and borrowed space that a write needs whatever its share: both it and
+// the rest of the cleaner's step must fit. A deficit may exceed Config.MaxBytes.
+func (l *ledger) stepFloor(lim limit, free int64, k cost) int64 {
+	step := l.mu.step
+	isProtected := !lim.ofDir || step.unwritten > 0 && free >= step.unwritten
+	if !isProtected {
 		return math.MinInt64
 	}
-	return fitFloor(bytes)
+	return fitFloor(k.bytes + step.borrowed + step.unwritten)
 }
 
 // fitFloor returns the free space of a disk that a write needs, with room for a new file.
@@ -186,13 +202,17 @@ func (l *ledger) messageFloor(lim limit, unseen admitted, k cost) int64 {
 	return k.bytes + max(lim.reserved(ld), lim.min-lim.min/4)
 }
 
-// mayUseLastBytes reports whether only consuming the oldest files can free the disk, and an append serves that.
-func (l *ledger) mayUseLastBytes(f floors, p Purpose, serves int64) bool {
-	if !f.deficit || l.mu.state.plan.files > 0 || p < ForDelivery || serves == 0 {
+// mayUseLastBytes reports whether an append may take the cleaner's share of a disk, because it frees the oldest files itself.
+func (l *ledger) mayUseLastBytes(f floors, k cost, p Purpose, serves int64) bool {
+	if f.deficit == noDeficit || l.mu.state.plan.files > 0 || p < ForDelivery || serves == 0 {
 		return false
 	}
 	files := l.log.Files()
-	return serves < files[0].Base || l.log.BytesUpTo(files, serves)-files[0].Header.Bytes <= 2*l.cfg.FileSize
+	if f.deficit == sharesShrunk { // a step would have to copy the served record too
+		mayExceedShare := k.bytes > f.gain/2
+		return mayExceedShare && l.log.Search(files, serves) <= 0
+	}
+	return serves <= files[0].Base || l.log.BytesUpTo(files, serves-1)-files[0].Header.Bytes <= 2*l.cfg.FileSize
 }
 
 func (l *ledger) refusalOf(lim limit, free, needed, used int64) *DiskFullError {
@@ -215,12 +235,18 @@ func (l *ledger) beginMeasurement(next int64) {
 	}
 }
 
-// publish replaces the state by one that has seen the records up to a position.
-func (l *ledger) publish(state *spaceState, seen int64) {
+// publish replaces the state by one that has seen the bytes of the written records, and the later
+// cost of the dispatched ones.
+func (l *ledger) publish(state *spaceState, written, dispatched int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.state = state
-	l.mu.unseen = slices.DeleteFunc(l.mu.unseen, func(a admitted) bool { return a.end <= seen })
+	l.mu.unseen = slices.DeleteFunc(l.mu.unseen, func(a admitted) bool { return a.end <= dispatched })
+	for i, a := range l.mu.unseen {
+		if a.end <= written {
+			l.mu.unseen[i].bytes = 0
+		}
+	}
 	if len(l.mu.unseen) == 0 {
 		l.mu.unseen = append(l.mu.unseen, admitted{})
 	}
@@ -230,37 +256,60 @@ func (l *ledger) publish(state *spaceState, seen int64) {
 func (l *ledger) state() *spaceState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	return l.stateLocked()
+}
+
+func (l *ledger) stateLocked() *spaceState {
 	if l.mu.state == nil {
 		return &spaceState{usable: math.MaxInt64}
 	}
 	return l.mu.state
 }
 
-// beginStep lets the cleaner borrow bytes, which do not count against other appends: the floors include them.
-func (l *ledger) beginStep(credit int64) {
+// beginStep chooses a step among the first n files, and sets its space aside. It returns the number of its files.
+func (l *ledger) beginStep(s *survey, n int) (files int, sum fileLoad) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.credit = max(credit-l.mu.borrowed, 0)
+	state := l.stateLocked()
+	unseen := l.unseenLocked().bytes
+	budget := min(cmp.Or(state.plan.budget, maxCarryStep), state.usable-unseen)
+	for _, lim := range state.limits { // appends may have used what the plan has found spare
+		budget = min(budget, max(lim.free-unseen, lim.shares(state.load).cleaning)-lim.unit()/2)
+	}
+	files, sum = s.step(n, budget)
+	step := &l.mu.step
+	step.end = s.files[files].Base
+	step.unwritten = sum.copies.total()
+	step.credit = max(max(budget, state.load.step)-step.borrowed, 0)
+	return files, sum
+}
+
+// endCopying releases the space that a step has not written.
+func (l *ledger) endCopying() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.step.unwritten = 0
 }
 
 // endStep follows the deletion of files.
 func (l *ledger) endStep() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.credit, l.mu.borrowed = 0, 0
+	l.mu.step = cleaningStep{unwritten: l.mu.step.unwritten}
 }
 
 // demands is what appends have told the ledger since earlier measurements.
 type demands struct {
-	borrowed, fanOut int64
-	refused          int64 // refusal.extra, or 0
+	borrowed, stepEnd int64 // see cleaningStep
+	fanOut            int64
+	refused           int64 // refusal.extra, or 0
 }
 
 func (l *ledger) demands(fanOut int64) demands {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.fanOut = max(l.mu.fanOut, fanOut)
-	d := demands{borrowed: l.mu.borrowed, fanOut: l.mu.fanOut}
+	d := demands{borrowed: l.mu.step.borrowed, stepEnd: l.mu.step.end, fanOut: l.mu.fanOut}
 	if nowMillis()-l.mu.refusal.at <= refusalMillis {
 		d.refused = l.mu.refusal.extra
 	}
@@ -276,7 +325,7 @@ func (l *ledger) room() int64 {
 	}
 	room, unseen := int64(math.MaxInt64), l.unseenLocked()
 	for _, lim := range l.mu.state.limits {
-		room = min(room, lim.free+l.mu.borrowed-unseen.bytes-lim.needed(l.mu.state.load))
+		room = min(room, lim.free+l.mu.step.borrowed-unseen.bytes-lim.needed(l.mu.state.load))
 	}
 	return max(room, 0)
 }

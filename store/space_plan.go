@@ -46,6 +46,13 @@ func (s *survey) load(cfg *Config, reach int) load {
 	return ld
 }
 
+// hiddenDebt returns by how much load understates the debt during a step that empties the first n
+// files. Its borrowed bytes count as free, so the garbage that it leaves must not offset the debt too.
+func (s *survey) hiddenDebt(n int, borrowed int64) int64 {
+	growth := s.growth()
+	return max(slices.Max(growth[n:])+borrowed-slices.Max(growth), 0)
+}
+
 // stretchToGain returns the number of files, at most reach, whose cleaning gains the most. It
 // returns 0 if that is less than least. Paying debt that later garbage makes up for is a gain too.
 func (s *survey) stretchToGain(least int64, reach int) (stretch int) {
@@ -76,10 +83,11 @@ func (s *survey) stretchWithin(eighths int64, reach int) (stretch int) {
 }
 
 // step returns how many of the first n files the cleaner empties at once, and their load. That is
-// one file, and further ones within a budget of bytes.
+// one file, and further ones within a budget of bytes. A first file without live records counts
+// too: it may await a sweep, and the next file may need its space.
 func (s *survey) step(n int, budget int64) (files int, sum fileLoad) {
 	for _, file := range s.loads[:n] {
-		if sum.copies.entries > 0 && sum.copies.total()+file.copies.total() > budget {
+		if files > 0 && sum.copies.total()+file.copies.total() > budget {
 			break
 		}
 		files++

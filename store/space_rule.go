@@ -109,22 +109,36 @@ func (l limit) needed(ld load) int64 {
 	return max(l.min, l.reserved(ld)+margin)
 }
 
+// deficit is how much of the shares a disk lacks, even after cleaning.
+type deficit int
+
+const (
+	noDeficit    deficit = iota
+	sharesShrunk         // the cleaner can still finish a pass
+	uncleanable          // only consuming the oldest files frees space
+)
+
 // floors is the free space that the purposes between ForMessage and ForCleaning must leave.
 type floors struct {
 	outcome, replacement, delivery, receipt int64
-	gain                                    int64 // the least gain that is worth cleaning
-	deficit                                 bool  // the disk lacks a part of the shares, even after cleaning
+
+	gain    int64 // the least gain that is worth cleaning
+	room    int64 // that they assume
+	deficit deficit
 }
 
-// floors returns the floors under a load. Admission leaves room for all shares, so they are
-// incomplete only if the limit was lowered or another program has taken the disk. Then they extend
-// above Config.MaxBytes, and shrink on a disk.
-func (l limit) floors(ld load) floors {
+// room returns the free space less the debt after a full pass of the cleaner.
+func (l limit) room(ld load) int64 { return l.free - ld.debt + ld.gain }
+
+// floors returns the floors under a load, for at least its room. Admission leaves room for all shares,
+// so they are incomplete only if the limit was lowered or another program has taken the disk. Then
+// they extend above Config.MaxBytes, and shrink on a disk.
+func (l limit) floors(ld load, room int64) floors {
 	sh := l.shares(ld)
-	room := l.free - ld.debt + ld.gain
 	f := l.floorsInRoom(ld, sh, room)
+	f.room = room
 	f.replacement = math.MaxInt64 / 4
-	if isComplete := room >= sh.belowOutcomes()-l.unit()/4; isComplete {
+	if isComplete := l.room(ld) >= sh.belowOutcomes()-l.unit()/4; isComplete {
 		f.replacement = f.delivery
 	}
 	return f
@@ -134,9 +148,9 @@ func (l limit) floorsInRoom(ld load, sh shares, room int64) floors {
 	// Outcomes that are stored count as a use of their share, and not as a deficit.
 	roomWithOutcomes := room + min(ld.outcomes, sh.outcomes)
 	if l.ofDir {
-		deficit := max(sh.belowOutcomes()-room, 0)
+		missing := max(sh.belowOutcomes()-room, 0)
 		// Far above the limit, one share of garbage would not be worth a pass over the log.
-		base := ld.debt - deficit - min(deficit, ld.live/4)
+		base := ld.debt - missing - min(missing, ld.live/4)
 		return floors{
 			outcome:  ld.debt + sh.belowOutcomes() - max(sh.total()-roomWithOutcomes, 0),
 			delivery: base + sh.belowDeliveries(),
@@ -145,19 +159,21 @@ func (l limit) floorsInRoom(ld load, sh shares, room int64) floors {
 		}
 	}
 	if room-ld.step < (sh.total()-ld.step)/starvedShare {
-		// Only consuming the oldest files frees space now, and the last bytes are for that.
-		return floors{outcome: sh.belowOutcomes(), delivery: min(l.unit(), DefaultFileSize), gain: min(l.unit(), minUnit), deficit: true}
+		return floors{outcome: sh.belowOutcomes(), delivery: min(l.unit(), DefaultFileSize), gain: min(l.unit(), minUnit), deficit: uncleanable}
 	}
 	base := ld.debt + ld.step
 	scale := min(float64(room-ld.step)/float64(sh.belowOutcomes()-ld.step), 1)
 	outcomeScale := min(float64(roomWithOutcomes-ld.step)/float64(sh.total()-ld.step), 1)
-	return floors{
+	f := floors{
 		outcome:  base + scaled(sh.belowOutcomes()-ld.step, outcomeScale),
 		delivery: base + scaled(sh.belowDeliveries()-ld.step, scale),
 		receipt:  base + scaled(sh.cleaning-ld.step, scale),
 		gain:     scaled(l.unit(), scale),
-		deficit:  scale < 1,
 	}
+	if scale < 1 {
+		f.deficit = sharesShrunk
+	}
+	return f
 }
 
 func scaled(bytes int64, factor float64) int64 { return int64(float64(bytes) * factor) }

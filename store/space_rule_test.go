@@ -26,7 +26,7 @@ func TestTheLargestRecordFitsWheneverTheCleanerRests(t *testing.T) {
 			room -= rng.Int64N(1 << 30)
 		}
 		l.free = room + ld.debt - ld.gain
-		f := l.floors(ld)
+		f := l.floors(ld, l.room(ld))
 		require.LessOrEqual(t, ld.gain, f.gain)
 		require.GreaterOrEqual(t, l.free-f.delivery, ld.largest+copySlack, "%+v %+v", l, ld)
 		require.Less(t, f.receipt, f.delivery)
@@ -43,7 +43,7 @@ func TestStoredOutcomesDoNotExtendTheirShare(t *testing.T) {
 	t.Parallel()
 	l := limit{free: -5 << 20, min: 1 << 20, ofDir: true, keeps: true}
 	ld := load{live: 9 << 20, step: 100 << 10, largest: 1 << 10}
-	for l.free-ld.largest >= l.floors(ld).outcome {
+	for l.free-ld.largest >= l.floors(ld, l.room(ld)).outcome {
 		l.free -= ld.largest
 		ld.live += ld.largest
 		ld.outcomes += ld.largest
