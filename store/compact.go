@@ -108,6 +108,8 @@ type candidate struct {
 	size             int32
 }
 
+func (e candidate) isTombstone() bool { return e.graceFrom > 0 }
+
 func (c *compactionRun) run(ctx context.Context) error {
 	if pin, err := c.q.Pin(c.extents); err != nil || pin == 0 || pin > c.UpTo {
 		return err
@@ -120,11 +122,11 @@ func (c *compactionRun) run(ctx context.Context) error {
 		return err
 	}
 	kept := slices.DeleteFunc(c.latest, func(e candidate) bool {
-		return e.position > c.UpTo || e.offset < c.held && e.graceFrom > 0 && e.graceFrom < c.now && c.now-e.graceFrom >= c.TombstoneRetention.Milliseconds()
+		return e.position > c.UpTo || e.offset < c.held && e.isTombstone() && e.graceFrom < c.now && c.now-e.graceFrom >= c.TombstoneRetention.Milliseconds()
 	})
 	slices.SortFunc(kept, func(a, b candidate) int { return cmp.Compare(a.offset, b.offset) })
 	c.survivors += int64(len(kept))
-	if err := c.copyAll(ctx, kept); err != nil {
+	if err := c.copyAll(ctx, kept, c.UpTo); err != nil {
 		return err
 	}
 	// A replica deletes files after the sweep, and may then truncate what this log loses.
@@ -195,8 +197,14 @@ func (c *compactionRun) see(rec []byte) {
 	c.latest = append(c.latest, e)
 }
 
-// copyAll appends copies of the records.
-func (c *compactionRun) copyAll(ctx context.Context, kept []candidate) error {
+// copyAll appends copies of the records for a sweep up to a position. A failure must not cost the
+// space of a step, so it uses the copies of an unfinished one. Those of tombstones have an outdated time.
+func (c *compactionRun) copyAll(ctx context.Context, kept []candidate, upTo int64) error {
+	copiedTo := make(map[int64]int64)
+	for _, v := range c.q.Unswept() {
+		copiedTo[v.Offset] = v.Position
+	}
+	kept = slices.DeleteFunc(kept, func(e candidate) bool { return copiedTo[e.offset] > upTo && !e.isTombstone() })
 	for len(kept) > 0 {
 		n, err := c.copy(ctx, kept)
 		if err != nil {

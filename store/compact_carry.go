@@ -37,6 +37,13 @@ func (s *Store) Carry(ctx context.Context, write func(context.Context, *Batch) e
 	if c.swept { // a step reads the queues that the sweeps change
 		err = cmp.Or(err, cm.flusher.sync(ctx))
 	}
+	if cm.guard.ledger.state().plan.readsKeys {
+		found, readErr := cm.findLatest(ctx)
+		err = errors.Join(err, readErr)
+		if found {
+			cm.signals.wakeJanitor()
+		}
+	}
 	if wanted := cm.retention.blocked.Swap(nil); wanted != nil {
 		err = errors.Join(err, cm.guard.withReserve(func() error { return c.carry(*wanted) }))
 	}
@@ -112,15 +119,6 @@ func (c *carrier) reclaim() error {
 // space, and none are wasted while something else keeps the files.
 func (c *carrier) carry(wanted Deletion) error {
 	files, plan := c.log.Files(), c.guard.ledger.state().plan
-	if plan.least > 0 && plan.files == 0 { // appends wait, and only compacted queues may have more garbage
-		found, err := c.findLatest(c.ctx)
-		if found {
-			c.signals.wakeJanitor()
-		}
-		if err != nil {
-			return err
-		}
-	}
 	if plan.least > 0 && plan.files > 0 { // appends wait for space, whatever else wants the files
 		wanted.Reason = DeletedForSpace
 	}
@@ -245,15 +243,8 @@ func (c *carrier) copy(e need, upTo int64) (floor int64, err error) {
 			kept = append(kept, candidate{offset: v.Offset, position: v.Position, size: v.Size})
 		}
 	})
-	// A crash must not cost the space of a step, so the copies of an unfinished one are used.
-	copiedTo := make(map[int64]int64)
-	for _, v := range e.q.Unswept() {
-		copiedTo[v.Offset] = v.Position
-	}
 	keep := func(u Unit) {
-		if copiedTo[u.Offset] <= upTo {
-			kept = append(kept, candidate{offset: u.Offset, position: u.Position, size: int32(u.Size)})
-		}
+		kept = append(kept, candidate{offset: u.Offset, position: u.Position, size: int32(u.Size)})
 	}
 	at = max(at, e.q.Bounds().Min)
 	if err := c.reader.eachUnitAt(e.q, e.listed(at, floor), keep); err != nil {
@@ -264,7 +255,7 @@ func (c *carrier) copy(e need, upTo int64) (floor int64, err error) {
 			return 0, err
 		}
 	}
-	return floor, c.runFor(e.q).copyAll(c.ctx, kept)
+	return floor, c.runFor(e.q).copyAll(c.ctx, kept, upTo)
 }
 
 func (c *carrier) sweep(q *consumequeue.Queue, w consumequeue.Sweep) error {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 
@@ -11,41 +12,58 @@ import (
 // Only the keys of a compacted queue tell its live records from the superseded ones. Until they are
 // read, a survey counts all as live.
 
-// minRescanMillis is the least time between two reads of a compacted queue for a survey.
-const minRescanMillis = 5000
+const (
+	// minRescanMillis is the least time between two reads of a compacted queue for a survey.
+	minRescanMillis = 5000
+	// tombstonePassMillis is how often a full store compacts tombstones. Only a compaction starts
+	// their retention, and removes them after it.
+	tombstonePassMillis = 3_600_000
+)
 
 // latestRecords lists the records below an offset that a compaction would keep.
 type latestRecords struct {
 	need
-	at int64 // of the read, in Unix milliseconds
+	tombstones []int64 // sorted offsets; no rule holds them
+	end, held  int64   // the queue's end and compactionRun.held at the read
+	at         int64   // of the read, in Unix milliseconds
 }
 
 // findLatest reads the compacted queues that have changed, and reports whether there was any.
-func (cm *compactor) findLatest(ctx context.Context) (found bool, _ error) {
+func (cm *compactor) findLatest(ctx context.Context) (found bool, errs error) {
 	surveyor := cm.retention.surveyor
 	known, next := surveyor.latestRecords(), make(map[*consumequeue.Queue]latestRecords)
 	for _, q := range cm.dispatcher.compactedQueues() {
-		end := q.Bounds().Max
-		if last, ok := known[q]; ok && (last.sparseTo == end || nowMillis()-last.at < minRescanMillis) {
+		run, err := cm.newRun(q, Compaction{Queue: QueueID(q.Key), UpTo: math.MaxInt64})
+		now := latestRecords{end: q.Bounds().Max, held: run.held, at: nowMillis()}
+		last, wasRead := known[q]
+		isUnchanged := last.sparseTo == now.end && last.held == now.held
+		if wasRead && (isUnchanged || now.at-last.at < minRescanMillis) {
 			next[q] = last
 			continue
 		}
-		run, err := cm.newRun(q, Compaction{Queue: QueueID(q.Key), UpTo: math.MaxInt64})
 		if err == nil {
 			err = run.scan(ctx)
 		}
-		if err != nil {
-			return false, cm.queues.UnlessDropped(q, err)
+		if err == nil { // otherwise all records count as live
+			now.list(run.latest)
 		}
-		e := need{q: q, sparseTo: end}
-		for _, record := range run.latest {
-			e.needed = append(e.needed, record.offset)
-		}
-		slices.Sort(e.needed)
-		next[q], found = latestRecords{e, nowMillis()}, true
+		errs = errors.Join(errs, cm.queues.UnlessDropped(q, err))
+		next[q], found = now, true
 	}
 	surveyor.latest.Store(&next)
-	return found, nil
+	return found, errs
+}
+
+func (l *latestRecords) list(records []candidate) {
+	l.sparseTo = l.end
+	for _, record := range records {
+		l.needed = append(l.needed, record.offset)
+		if record.isTombstone() && record.offset < l.held {
+			l.tombstones = append(l.tombstones, record.offset)
+		}
+	}
+	slices.Sort(l.needed)
+	slices.Sort(l.tombstones)
 }
 
 func (sv *surveyor) latestRecords() map[*consumequeue.Queue]latestRecords {

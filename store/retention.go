@@ -145,10 +145,12 @@ func (rt *retention) run(ticked bool) {
 	if err != nil {
 		rt.failed(err)
 	}
-	if rt.cfg.CarryDue != nil && (rt.blocked.Load() != nil || (ticked || r.n > 0) && (len(r.rules) > 0 || rt.dispatcher.carried.Load())) {
+	plan := rt.guard.ledger.state().plan
+	appliesRules := (ticked || r.n > 0) && (len(r.rules) > 0 || rt.dispatcher.carried.Load())
+	if rt.cfg.CarryDue != nil && (rt.blocked.Load() != nil || appliesRules || plan.readsKeys) {
 		rt.cfg.CarryDue()
 	}
-	if idle || rt.guard.ledger.state().plan.rolls {
+	if idle || plan.rolls {
 		_ = rt.guard.withReserve(func() error {
 			rt.flusher.repairInReserve(rt.signals.janitorStop)
 			rt.appender.rollIdle()

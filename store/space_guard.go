@@ -31,7 +31,8 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	isSettled := !hasDeleted && g.nextPosition()-1 <= probe.dispatched
 	if s != nil {
 		d = g.ledger.demands(s.fanOut)
-		g.plan(state, s, d, isSettled)
+		awaitsKeys := s.unreadKeys && g.cfg.CarryDue != nil
+		g.plan(state, s, d, isSettled && !awaitsKeys)
 	} else {
 		state.floors = g.floorsOf(state, isSettled)
 	}
@@ -58,9 +59,9 @@ func (g *diskGuard) isFar(l limit, d demands) bool {
 }
 
 // floorsOf returns the floors of each limit. A measurement is settled if no append or deletion has
-// overlapped it. Any other may count a copy and its original as live, or miss freed space. It must
-// not lower the room, because a false deficit would give the cleaner's share away. In a true one,
-// the higher floors refuse appends, and so a settled measurement follows.
+// overlapped it, and all keys are read. Any other may count a record and its replacement as live, or
+// miss freed space. It must not lower the room, because a false deficit would give the cleaner's
+// share away. In a true one, the higher floors refuse appends, and so a settled measurement follows.
 func (g *diskGuard) floorsOf(state *spaceState, isSettled bool) (list []floors) {
 	last := g.ledger.state()
 	for _, l := range state.limits {
@@ -91,12 +92,17 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	for i, f := range state.floors {
 		l := state.limits[i]
 		spare := l.free - l.reserved(ld)
-		plan.budget = min(plan.budget, max(l.shares(ld).cleaning-l.unit()/2, spare/2))
+		budget := l.shares(ld).cleaning - l.unit()/2
+		if !s.compacted { // a compaction follows Carry, when the step's space is no longer set aside
+			budget = max(budget, spare/2)
+		}
+		plan.budget = min(plan.budget, budget)
 		helpsRefused := spare < d.refused && spare+ld.gain >= d.refused
 		if l.free < l.needed(ld) || helpsRefused {
 			plan.least = min(cmp.Or(plan.least, f.gain), f.gain)
 		}
 	}
+	plan.readsKeys = plan.least > 0 && s.compacted
 	plan.files = plan.stretch(s, reach)
 	if plan.files == 0 && plan.least > 0 && g.cfg.keeps() && s.files[len(s.files)-1].Base <= g.log.Written() {
 		plan.rolls = s.stretchToGain(plan.least, reach) > 0
@@ -111,7 +117,7 @@ func (p cleaningPlan) stretch(s *survey, reach int) int {
 	if n := s.stretchWithin(7, reach); n > 0 || p.least == 0 {
 		return n
 	}
-	return s.stretchToGain(p.least, reach)
+	return cmp.Or(s.stretchToGain(p.least, reach), s.stretchOfTombstones(p.least, nowMillis()-tombstonePassMillis, reach))
 }
 
 // verdict is the result of a measurement.

@@ -37,10 +37,11 @@ type spaceState struct {
 
 // cleaningPlan is what the cleaner should do for space.
 type cleaningPlan struct {
-	files  int   // worth cleaning, from the start of the log; 0 = none
-	least  int64 // the least gain that is worth copying the whole log; 0 while no append waits
-	budget int64 // of one step
-	rolls  bool  // only the last file is worth it
+	files     int   // worth cleaning, from the start of the log; 0 = none
+	least     int64 // the least gain that is worth copying the whole log; 0 while no append waits
+	budget    int64 // of one step
+	rolls     bool  // only the last file is worth it
+	readsKeys bool  // appends wait, and compacted queues may have more garbage than is known
 }
 
 // cleaningStep is the cleaner's step, until its files are deleted.

@@ -68,6 +68,19 @@ func (s *survey) stretchToGain(least int64, reach int) (stretch int) {
 	return stretch
 }
 
+// stretchOfTombstones returns the number of files, at most reach, up to the last one with tombstones
+// that was full before a time. It returns 0 if they take less than least.
+func (s *survey) stretchOfTombstones(least, before int64, reach int) (stretch int) {
+	var bytes int64
+	for i, file := range s.loads[:reach] {
+		bytes += file.tombstones
+		if file.tombstones > 0 && bytes >= least && s.files[i+1].Header.Created < before {
+			stretch = i + 1
+		}
+	}
+	return stretch
+}
+
 // stretchWithin returns the number of files, at most reach, whose cleaning gains the most while
 // their live records take at most some eighths of them. It returns 0 if there is no such stretch.
 func (s *survey) stretchWithin(eighths int64, reach int) (stretch int) {

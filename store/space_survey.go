@@ -146,8 +146,9 @@ func (c *counting) fileOf(position int64) *fileLoad {
 // queueCount adds the live records of one queue.
 type queueCount struct {
 	*counting
-	q    *consumequeue.Queue
-	last *fileLoad
+	q          *consumequeue.Queue
+	last       *fileLoad
+	tombstones []int64 // see latestRecords
 }
 
 func (qc *queueCount) add(position, records int64, copies footprint, largest int64) *fileLoad {
@@ -167,13 +168,23 @@ func (qc *queueCount) add(position, records int64, copies footprint, largest int
 
 func (qc *queueCount) addSurvivor(v consumequeue.Survivor) {
 	qc.add(v.Position, 1, qc.cfg.footprintOf(int64(v.Size)), int64(v.Size))
+	qc.addIfTombstone(v.Offset, v.Position, int64(v.Size))
+}
+
+func (qc *queueCount) addIfTombstone(offset, position, size int64) {
+	if _, found := slices.BinarySearch(qc.tombstones, offset); found {
+		qc.fileOf(position).tombstones += size
+	}
 }
 
 func (qc *queueCount) addRun(r run) {
 	qc.add(r.position, r.end-r.first, r.copies, r.largest).originals += r.end - r.first
 }
 
-func (qc *queueCount) addUnit(u Unit) { qc.addRun(qc.runOf(u)) }
+func (qc *queueCount) addUnit(u Unit) {
+	qc.addRun(qc.runOf(u))
+	qc.addIfTombstone(u.Offset, u.Position, int64(u.Size))
+}
 
 func (c *counting) runOf(u Unit) run {
 	size := int64(u.Size + copyFixed)
@@ -182,7 +193,7 @@ func (c *counting) runOf(u Unit) run {
 
 // addQueue adds the records of a need.
 func (c *counting) addQueue(e need) error {
-	qc := queueCount{counting: c, q: e.q}
+	qc := queueCount{counting: c, q: e.q, tombstones: c.latestRecords()[e.q].tombstones}
 	first := e.q.EachSurvivor(e.from, c.log.Written(), func(v consumequeue.Survivor) {
 		if e.includes(v.Offset) {
 			qc.addSurvivor(v)
@@ -247,7 +258,8 @@ func (c *counting) eachRun(key runKey, first, end int64, f func(run)) error {
 func (qc *queueCount) preferUnswept(e need, first int64) error {
 	var offsets []int64
 	for _, v := range e.q.Unswept() {
-		if v.Offset >= first && e.includes(v.Offset) {
+		_, isTombstone := slices.BinarySearch(qc.tombstones, v.Offset)
+		if v.Offset >= first && e.includes(v.Offset) && !isTombstone {
 			qc.addSurvivor(v)
 			offsets = append(offsets, v.Offset)
 		}
@@ -265,7 +277,10 @@ func (c *counting) addCompacted(why DeletionReason) error {
 			q.EachSurvivor(0, c.log.Written(), (&queueCount{counting: c, q: q}).addSurvivor)
 			continue
 		}
-		e := c.latestRecords()[q].need
+		latest := c.latestRecords()[q]
+		c.compacted = true
+		c.unreadKeys = c.unreadKeys || latest.end < q.Bounds().Max
+		e := latest.need
 		e.q = q
 		if err := c.queues.UnlessDropped(q, c.addQueue(e)); err != nil {
 			return err
@@ -340,11 +355,15 @@ type survey struct {
 	outcomes int64      // see load
 	waiting  bool       // see load
 	fanOut   int64      // the most light queues of a pinned record
+
+	compacted  bool // it has counted compacted queues for space
+	unreadKeys bool // some of their records may supersede others
 }
 
 // fileLoad is the live part of a log file.
 type fileLoad struct {
-	copies    footprint // at the end of the log
-	originals int64     // records that have never been copied
-	consumed  int64     // see load
+	copies     footprint // at the end of the log
+	originals  int64     // records that have never been copied
+	consumed   int64     // see load
+	tombstones int64     // bytes; see latestRecords
 }

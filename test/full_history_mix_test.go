@@ -106,6 +106,7 @@ type fullMix struct {
 	MaxReconsume int
 	// RetentionBytes is 0 or less than the limit. It deletes nothing that is unconsumed.
 	RetentionBytes int64
+	Table          bool // a compacted topic shares the space
 }
 
 func drawFullMix(rng *rand.Rand) fullMix {
@@ -139,6 +140,7 @@ func drawFullMix(rng *rand.Rand) fullMix {
 	if rng.IntN(8) == 0 {
 		m.RetentionBytes = smallLimit / 4
 	}
+	m.Table = rng.IntN(5) == 0
 	return m
 }
 

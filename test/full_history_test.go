@@ -62,11 +62,12 @@ type fullHistory struct {
 	c   *pocketmq.Cluster
 	p   *pocketmq.Producer
 
-	limit    int64        // MaxBytes, or the size of the disk; 0 = none
-	bounded  bool         // the directory must stay within limit
-	taken    atomic.Int64 // of the disk, by another program
-	measured int64        // the log's end when the directory was last measured
-	refusal  error        // the last ErrDiskFull
+	limit    int64          // MaxBytes, or the size of the disk; 0 = none
+	bounded  bool           // the directory must stay within limit
+	taken    atomic.Int64   // of the disk, by another program
+	measured int64          // the log's end when the directory was last measured
+	refusal  error          // the last ErrDiskFull
+	values   map[string]int // of the table: the size by key
 
 	mu        sync.Mutex // guards what follows, and the groups' models
 	groups    []*fullGroup
@@ -117,6 +118,10 @@ func (h *fullHistory) drawOperations() (operations []func()) {
 		if f != passWaiting { // it is slow
 			more = append(more, byFault[f])
 		}
+	}
+	if h.mix.Table {
+		operations = append(operations, h.writeTable)
+		more = append(more, h.writeTable)
 	}
 	for range h.rng.IntN(3) {
 		operations = append(operations, pick(h.rng, more))
@@ -341,9 +346,10 @@ func (h *fullHistory) drain() {
 	h.endFailures()
 	h.setDecides(true)
 	h.startGroups()
+	h.checkTable()
 	finished := h.within(began.Add(drainTime), func() bool {
 		h.deleteDeadLetters()
-		return h.handledAll() && h.brokerAgrees()
+		return h.emptyTable() && h.handledAll() && h.brokerAgrees()
 	})
 	if !finished {
 		h.t.Fatalf("messages are unfinished after %v without faults", drainTime)

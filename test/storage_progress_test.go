@@ -2,9 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -270,48 +268,25 @@ func TestResendingDrainsABacklogWhoseDeadLettersDoNotFit(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.ErrorContains(t, r.send(1000), "Admin.ResendAndDeleteDeadLetters")
 		for calls := 0; handled.Load() < int64(r.sent); calls++ {
-			require.Less(t, calls, 60, "%d of %d are handled", handled.Load(), r.sent)
+			require.Less(t, calls, 20, "%d of %d are handled", handled.Load(), r.sent)
 			_, _ = r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil) // it may resend only a part
 			time.Sleep(20 * time.Second)
 		}
 	})
 }
 
-// putSoon writes a value of table KV, or a tombstone, and repeats a refused send for a minute.
-func (r *limitRig) putSoon(key int, value []byte) (err error) {
-	m := &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprint(key)}, Body: value}
-	if value == nil {
-		m.Body, m.Tombstone = []byte("-"), true // as Table.Delete sends it
-	}
-	for range 60 {
-		if _, err = r.p.Send(r.t.Context(), m); err == nil {
-			break
-		}
-		time.Sleep(time.Second)
-	}
-	return err
-}
-
-func TestAFullBrokerFreesSupersededAndDeletedValues(t *testing.T) {
+func TestOneCallResendsTheDeadLettersOfAFullBroker(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		cfg := keeping(0)
-		cfg.CompactedTopics, cfg.Subscriptions = map[string]int{"KV": 1}, map[string][]string{"G": {"T"}}
-		r := newLimitRig(t, cfg)
-		for range 90 { // a backlog keeps the oldest files
-			require.NoError(t, r.send(1000))
-		}
-		value := make([]byte, 20_000)
-		_, _ = rand.Read(value) // it must not compress
-		for i := range 200 {
-			require.NoError(t, r.putSoon(i%10, value), "overwrite %d", i)
-		}
-		keys := 0
-		for r.putSoon(keys, value) == nil {
-			keys++
-		}
-		for key := range keys / 2 {
-			require.NoError(t, r.putSoon(key, nil))
-		}
-		require.NoError(t, r.putSoon(0, value))
+		r := newLimitRig(t, keeping(0))
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"),
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return pocketmq.DeadLetter(errTrial) })})
+		co.Pause()
+		_ = r.fill(50_000)
+		co.Resume()
+		time.Sleep(10 * time.Minute)
+		require.NoError(t, co.Close())
+		resent, err := r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)
+		require.NoError(t, err)
+		assert.Len(t, resent, r.sent)
 	})
 }

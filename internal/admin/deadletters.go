@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
@@ -59,7 +60,8 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 				continue
 			}
 			if how.Resend {
-				if err = a.ResendDeadLetter(ctx, group, m); err != nil {
+				hasFreedSpace := how.Delete && i == 0 && len(resolved) > 0
+				if err = a.resend(ctx, group, m, hasFreedSpace); err != nil {
 					batch, rest = batch[:i], batch[i:]
 					break
 				}
@@ -83,6 +85,23 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 		}
 	}
 	return resolved, readErr
+}
+
+// resend is ResendDeadLetter. With awaitsSpace, it gives a full broker the time to reclaim deleted dead letters.
+func (a *Admin) resend(ctx context.Context, group string, m *message.Ext, awaitsSpace bool) error {
+	const patience, pause = 20 * time.Second, 250 * time.Millisecond
+	began := time.Now()
+	for {
+		err := a.ResendDeadLetter(ctx, group, m)
+		if !awaitsSpace || !errors.Is(err, protocol.ErrDiskFull) || time.Since(began) >= patience {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return errors.Join(err, ctx.Err())
+		}
+	}
 }
 
 // queueRuns cuts messages into runs of one queue that fit a request.

@@ -57,6 +57,7 @@ func WithoutGo(text string) string {
 		{"BrokerConfig.MinFreeBytes", "pocketmq.minFreeBytes"},
 		{"Config.MinFreeBytes", "pocketmq.minFreeBytes"}, // the store's
 		{"BrokerConfig.MaxLightQueues", "maxLmqConsumeQueueNum"},
+		{"BrokerConfig.TombstoneRetention", "pocketmq.tombstoneRetention"},
 		{"BrokerConfig.MaxDelay", "timerMaxDelaySec"},
 		{"BrokerConfig.MaxMessageSize", "maxMessageSize"},
 		{"BrokerConfig.UpdatableKeys", "pocketmq.updatableKeys"},

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 
@@ -193,6 +194,9 @@ func (b *Broker) wireFeatures() {
 		RetryLevels:    cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
 		IsDeleted: deleted.Has, CheckUnnamed: func(topic string) error { return b.lite.CheckUnnamed(topic) },
+		Tombstone: func(ctx context.Context, q store.QueueID, keys string, bytes int) store.Purpose {
+			return b.retention.Tombstone(ctx, q, keys, bytes)
+		},
 		Replace: func(group string, position int64) (store.Purpose, func()) {
 			return b.retention.Replace(group, position)
 		},

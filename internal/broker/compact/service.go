@@ -41,6 +41,7 @@ type Service struct {
 	env      node.Env
 	due      chan store.Deletion // one slot: the store repeats it
 	carry    chan struct{}       // likewise
+	step     atomic.Int64        // the position up to which the running Carry needs a compaction; 0 = none
 	requests chan request
 	writing  slowlock.Mutex                  // held during an append, and by Freeze
 	thaw     atomic.Pointer[func()]          // of the last Freeze; idempotent
@@ -96,7 +97,10 @@ func (s *Service) Unfrozen(ctx context.Context, f func() error) error {
 
 // Due is the store's CompactionDue hook.
 func (s *Service) Due(wanted store.Deletion) {
-	if s.Replica.Role().Master {
+	switch {
+	case wanted.Reason == store.DeletedForCompaction:
+		s.step.Store(wanted.Last)
+	case s.Replica.Role().Master:
 		select {
 		case s.due <- wanted:
 		default:
@@ -219,7 +223,11 @@ func (w *worker) report(ctx context.Context, err error) {
 func (w *worker) carryForward(ctx context.Context) (pause time.Duration) {
 	st := w.Storage.Store()
 	before := st.Positions().Written
+	w.step.Store(0)
 	err := st.Carry(ctx, func(ctx context.Context, b *store.Batch) error { return w.write(ctx, b, store.ForCleaning) })
+	if upTo := w.step.Load(); upTo > 0 {
+		err = errors.Join(err, st.WithReserve(func() error { return w.compact(ctx, st.CompactedQueues(), upTo, store.ForCleaning) }))
+	}
 	if err == nil && st.Positions().Written > before {
 		err = w.Replica.AwaitDispatched(ctx)
 		pause = time.Second
@@ -255,8 +263,8 @@ func (w *worker) periodic(ctx context.Context) error {
 // release moves the surviving records out of the files that retention wants to delete.
 func (w *worker) release(ctx context.Context, wanted store.Deletion) error {
 	st := w.Storage.Store()
-	if wanted.Reason == store.DeletedForCompaction { // a step of Carry, which has weighed it
-		return w.compact(ctx, st.CompactedQueues(), wanted.Last, store.ForCleaning)
+	if w.Meta.KeepsUnconsumed() && store.IsDiskFull(st.Err()) {
+		return nil // Carry compacts in steps that fit
 	}
 	pin, err := st.CompactionPin() // files before it may still await their deletion
 	if err != nil {

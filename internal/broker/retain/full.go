@@ -175,7 +175,7 @@ func (p *Policy) queueHolders() (list []holder) {
 		longest := slices.MaxFunc(compacted, func(a, b store.QueueID) int { return cmp.Compare(length(a), length(b)) })
 		recent, _ := st.UncompactedBytes(st.Positions().Dispatched, maxCountedBytes) // after an error the others suffice
 		if bytes := st.CompactedBytes() + recent; bytes > 0 {
-			what := fmt.Sprintf("compacted topics such as %s keep their latest values", longest.Topic)
+			what := fmt.Sprintf("compacted topics such as %s keep their latest values, and deleted keys for BrokerConfig.TombstoneRetention", longest.Topic)
 			list = append(list, holder{what, "delete keys (Table.Delete), or the topic (Admin.DeleteTopic)", bytes})
 		}
 	}

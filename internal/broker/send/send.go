@@ -55,6 +55,8 @@ type Config struct {
 	CheckUnnamed func(topic string) error // see litetopics.Service
 	// Replace is retain.Policy.Replace.
 	Replace func(group string, position int64) (_ store.Purpose, undo func())
+	// Tombstone is retain.Policy.Tombstone.
+	Tombstone func(ctx context.Context, q store.QueueID, keys string, bytes int) store.Purpose
 	// OnlyAssigned reports whether a group without members pulls a topic.
 	OnlyAssigned func(group, topic string) bool
 }
@@ -162,8 +164,9 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	purpose := store.ForMessage
 	if message.IsRetryTopic(q.Topic) && q.ReconsumeTimes > 0 { // in place of a send-back
 		purpose = store.ForOutcome
-	} else if topics.IsCompacted(topic.Attributes) && !q.Batch && (len(q.Body) == 0 || isTombstone(q.Properties)) { // it releases its key's value
-		purpose = store.ForReplacement
+	} else if topics.IsCompacted(topic.Attributes) && !q.Batch && (len(q.Body) == 0 || isTombstone(q.Properties)) {
+		keys, _ := message.Property(q.Properties, message.PropKeys)
+		purpose = h.Tombstone(ctx, store.QueueID{Topic: topic.Name, ID: opts.queueID}, keys, bytes)
 	}
 	at, err := h.Replica.Append(ctx, batch, replication.Options{Wait: opts.wait, Purpose: purpose, Callers: callers})
 	if appended(err); err != nil {

@@ -1,0 +1,94 @@
+package pocketmq_test
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// putSoon writes a value of table KV, or a tombstone, and repeats a refused send for a minute.
+func (r *limitRig) putSoon(key int, value []byte) (err error) {
+	m := &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprint(key)}, Body: value}
+	if value == nil {
+		m.Body, m.Tombstone = []byte("-"), true // as Table.Delete sends it
+	}
+	for range 60 {
+		if _, err = r.p.Send(r.t.Context(), m); err == nil {
+			break
+		}
+		time.Sleep(time.Second)
+	}
+	return err
+}
+
+func TestAFullBrokerFreesSupersededAndDeletedValues(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := keeping(0)
+		cfg.CompactedTopics, cfg.Subscriptions = map[string]int{"KV": 1}, map[string][]string{"G": {"T"}}
+		r := newLimitRig(t, cfg)
+		for range 90 { // a backlog keeps the oldest files
+			require.NoError(t, r.send(1000))
+		}
+		value := make([]byte, 20_000)
+		_, _ = rand.Read(value) // it must not compress
+		for i := range 200 {
+			require.NoError(t, r.putSoon(i%10, value), "overwrite %d", i)
+		}
+		keys := 0
+		for r.putSoon(keys, value) == nil {
+			keys++
+		}
+		for key := range keys / 2 {
+			require.NoError(t, r.putSoon(key, nil))
+		}
+		require.NoError(t, r.putSoon(0, value))
+	})
+}
+
+// Its keys are so long that the tombstones are as large as the values.
+func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, MaxBytes: 6 << 20, CompactedTopics: map[string]int{"KV": 2}}
+		var c *pocketmq.Cluster
+		var p *pocketmq.Producer
+		startAfter := func(downtime time.Duration) {
+			if c != nil {
+				require.NoError(t, c.Close())
+			}
+			time.Sleep(downtime)
+			var err error
+			c, err = startCluster(t.Context(), t, cfg)
+			require.NoError(t, err)
+			p = producer(t, c, pocketmq.ProducerConfig{})
+		}
+		write := func(key int, deletes bool) error {
+			m := &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprintf("%020000d", key)}, ShardingKey: fmt.Sprint(key), Body: []byte("-"), Tombstone: deletes}
+			return second(p.Send(t.Context(), m))
+		}
+		startAfter(0)
+		defer func() { require.NoError(t, c.Close()) }()
+		keys := 0
+		for !errors.Is(write(keys, false), pocketmq.ErrDiskFull) {
+			keys++
+			require.Less(t, keys, 1000)
+		}
+
+		cfg.MaxBytes = smallLimit
+		startAfter(0)
+		require.ErrorIs(t, write(keys, true), pocketmq.ErrDiskFull, "it would release no value")
+		for key := range keys {
+			requireWithin(t, time.Minute, "a deletion is refused", func() error { return write(key, true) })
+		}
+		startAfter(2 * time.Hour)
+		time.Sleep(5 * time.Minute)
+		require.ErrorContains(t, write(0, false), "TombstoneRetention")
+		startAfter(25 * time.Hour)
+		requireWithin(t, 5*time.Minute, "expired tombstones fill the broker", func() error { return write(0, false) })
+	})
+}
