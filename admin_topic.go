@@ -66,6 +66,12 @@ type TopicConfig struct {
 	// LiteExpiration deletes a lite topic of this parent after that long without a message: whole minutes
 	// from 15 minutes to 30 days; -1 = never. An update without it keeps the topic's (lite.topic.expiration).
 	LiteExpiration time.Duration
+
+	// MaxAge makes the topic an event log: its messages are deleted at that age, consumed or not, also
+	// with Durable or KeepUnconsumed. With Durable, none is deleted earlier, and a full broker refuses
+	// sends. It replaces Retention, and has its restrictions; -1 = none. An update without it keeps the
+	// topic's (attribute max.age.ms).
+	MaxAge time.Duration
 }
 
 // RetentionOfBroker, as TopicConfig.Retention, removes a topic's own retention.
@@ -176,6 +182,9 @@ func (t TopicConfig) attributes(p *configErrors) map[string]string {
 	if t.Retention != 0 {
 		maps.Copy(attributes, topics.SetRetention(checkRetention(p, "Retention", t.Retention)).Map())
 	}
+	if t.MaxAge != 0 {
+		maps.Copy(attributes, topics.SetMaxAge(checkMaxAge(p, "MaxAge", t.MaxAge)).Map())
+	}
 	if t.LiteExpiration != 0 {
 		maps.Copy(attributes, topics.SetLiteExpiration(liteMinutes(p, t.LiteExpiration)).Map())
 	}
@@ -195,13 +204,16 @@ type TopicUpdate struct {
 	// RefuseUnreadQueues makes a WriteQueues above the read queues ErrInvalidConfig.
 	RefuseUnreadQueues bool
 	LiteExpiration     time.Duration
+	MaxAge             time.Duration
 }
 
 // UpdateTopic changes some settings of a topic, and keeps the others of each broker group.
 // AdminConfig.Timeout limits each step. Errors: those of CreateTopic; ErrNoRoute.
 func (a *Admin) UpdateTopic(ctx context.Context, topic string, u TopicUpdate) error {
 	p := configErrors{what: "TopicUpdate"}
-	attributes := TopicConfig{Name: topic, Perm: u.Perm, MessageType: u.MessageType, Retention: u.Retention, LiteExpiration: u.LiteExpiration}.attributes(&p)
+	attributes := TopicConfig{
+		Name: topic, Perm: u.Perm, MessageType: u.MessageType, Retention: u.Retention, LiteExpiration: u.LiteExpiration, MaxAge: u.MaxAge,
+	}.attributes(&p)
 	checkBetween(&p, "ReadQueues", u.ReadQueues, 1, topics.MaxQueues)
 	checkBetween(&p, "WriteQueues", u.WriteQueues, 1, topics.MaxQueues)
 	if err := cmp.Or(a.life.Check(), p.err()); err != nil {
@@ -237,7 +249,7 @@ func (a *Admin) TopicSettings(ctx context.Context, topic string) (list []TopicSe
 		list = append(list, TopicSettings{TopicConfig{
 			Name: topic, Brokers: []string{broker}, ReadQueues: c.ReadQueues, WriteQueues: c.WriteQueues, Perm: c.Perm, Order: c.Order,
 			Compacted: topics.IsCompacted(c.Attributes), Priority: topics.HasPriorities(c.Attributes),
-			MessageType: MessageType(all["message.type"]), Retention: topics.Retention(c.Attributes),
+			MessageType: MessageType(all["message.type"]), Retention: topics.Retention(c.Attributes), MaxAge: topics.MaxAge(c.Attributes),
 			LiteExpiration: time.Duration(max(topics.LiteExpiration(c.Attributes), 0)) * time.Minute,
 		}, all})
 	}

@@ -66,6 +66,8 @@ type BrokerConfig struct {
 	CompactedTopics map[string]int
 	// TopicRetention sets TopicConfig.Retention for some of Topics, at each start.
 	TopicRetention map[string]time.Duration
+	// TopicMaxAge does the same for TopicConfig.MaxAge.
+	TopicMaxAge map[string]time.Duration
 	// Subscriptions maps consumer groups to the topics that they read. It creates the groups, and
 	// has the effect of Admin.CreateSubscription at each start.
 	Subscriptions map[string][]string
@@ -74,7 +76,7 @@ type BrokerConfig struct {
 	// a Subscription also keeps all its messages, and a new consumer group with the default From starts
 	// at the oldest one. With Failover it needs SyncReplication, and it excludes ElectUncleanMaster.
 	//
-	// A topic that only broadcasting groups read has no Subscription, so give it a retention of its own.
+	// A topic that only broadcasting groups read has no Subscription, so give it a TopicConfig.MaxAge.
 	// A compacted topic is still compacted.
 	//
 	// Dir remembers the setting. A later start without it warns, and keeps the stored messages, with their
@@ -364,7 +366,7 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 		Metadata: metadata.Config{
 			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels) + len(t.RetryLevels),
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
-			NoAutoGroups: cfg.DisableAutoCreateGroup, Retention: cfg.TopicRetention, KeepUnconsumed: cfg.KeepUnconsumed,
+			NoAutoGroups: cfg.DisableAutoCreateGroup, Retention: cfg.TopicRetention, MaxAge: cfg.TopicMaxAge, KeepUnconsumed: cfg.KeepUnconsumed,
 			Subscriptions: cfg.Subscriptions, Inherited: w.inherited, Durable: cfg.Durable, NewCluster: w.newCluster,
 		},
 		CatchUp: catchup.Config{

@@ -63,7 +63,8 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 		p.add("CacheBytes is %d, at most %d are allowed", cfg.CacheBytes, int64(store.MaxCacheBytes))
 	}
 	cfg.Topics, cfg.CompactedTopics = checkTopics(p, cfg.Topics, cfg.CompactedTopics, cfg.Cluster, cfg.Name)
-	cfg.TopicRetention = checkTopicRetention(p, cfg.TopicRetention, cfg.Topics)
+	cfg.TopicRetention = checkTopicAges(p, "TopicRetention", cfg.TopicRetention, cfg.Topics, checkRetention)
+	cfg.TopicMaxAge = checkTopicAges(p, "TopicMaxAge", cfg.TopicMaxAge, cfg.Topics, checkMaxAge)
 	cfg.Subscriptions = checkDeclared(p, cfg.Subscriptions)
 	cfg.Timings.validate(p)
 	cfg.Timings = cfg.Timings.over(defaultTimingsOf(cfg.Strict))
@@ -257,14 +258,16 @@ func checkTopics(p *configErrors, plain, compacted map[string]int, cluster, brok
 	return checkQueueCounts(p, "Topics", plain, cluster, broker), checkQueueCounts(p, "CompactedTopics", compacted, cluster, broker)
 }
 
-// checkTopicRetention returns a copy of the field TopicRetention, with 0 for RetentionOfBroker.
-func checkTopicRetention(p *configErrors, in map[string]time.Duration, declared map[string]int) map[string]time.Duration {
+// checkTopicAges returns a copy of the field TopicRetention or TopicMaxAge, with the results of check.
+func checkTopicAges(p *configErrors, field string, in map[string]time.Duration, declared map[string]int,
+	check func(*configErrors, string, time.Duration) time.Duration,
+) map[string]time.Duration {
 	out := make(map[string]time.Duration, len(in))
 	for _, name := range slices.Sorted(maps.Keys(in)) {
 		if _, ok := declared[name]; !ok {
-			p.add("TopicRetention: %q is not in Topics; add it there", name)
+			p.add("%s: %q is not in Topics; add it there", field, name)
 		}
-		out[name] = checkRetention(p, "TopicRetention["+strconv.Quote(name)+"]", in[name])
+		out[name] = check(p, field+"["+strconv.Quote(name)+"]", in[name])
 	}
 	return out
 }
@@ -292,6 +295,13 @@ func checkRetention(p *configErrors, field string, d time.Duration) time.Duratio
 	}
 	if d < -1 || d > 0 && d < time.Second || d > topics.MaxRetention {
 		p.add("%s is %v, must be 1 s to 100 years, -1 (= forever) or RetentionOfBroker", field, d)
+	}
+	return d
+}
+
+func checkMaxAge(p *configErrors, field string, d time.Duration) time.Duration {
+	if d != -1 && (d < time.Second || d > topics.MaxRetention) {
+		p.add("%s is %v, must be 1 s to 100 years, or -1 (= none)", field, d)
 	}
 	return d
 }

@@ -30,6 +30,8 @@ type ClusterConfig struct {
 	CompactedTopics map[string]int
 	// TopicRetention sets TopicConfig.Retention for some of Topics. A group's own Config.TopicRetention wins.
 	TopicRetention map[string]time.Duration
+	// TopicMaxAge does the same for TopicConfig.MaxAge, which makes a topic an event log.
+	TopicMaxAge map[string]time.Duration
 	// Subscriptions maps consumer groups to the topics that they read; see BrokerConfig.Subscriptions.
 	Subscriptions map[string][]string
 
@@ -104,7 +106,8 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 	}
 	cfg.NameServerAddrs = slices.Clone(cfg.NameServerAddrs)
 	cfg.Topics, cfg.CompactedTopics = checkTopics(&p, cfg.Topics, cfg.CompactedTopics, cfg.Name, "")
-	cfg.TopicRetention = checkTopicRetention(&p, cfg.TopicRetention, cfg.Topics)
+	cfg.TopicRetention = checkTopicAges(&p, "TopicRetention", cfg.TopicRetention, cfg.Topics, checkRetention)
+	cfg.TopicMaxAge = checkTopicAges(&p, "TopicMaxAge", cfg.TopicMaxAge, cfg.Topics, checkMaxAge)
 	cfg.Subscriptions = checkDeclared(&p, cfg.Subscriptions)
 	cfg.Timings.validate(&p)
 	cfg.Timings = cfg.Timings.withoutPresetChecks().over(defaultTimingsOf(cfg.Strict))
@@ -211,6 +214,8 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg.Topics = mergeTopics(c.cfg.Topics, cfg.Topics)
 	cfg.TopicRetention = maps.Clone(c.cfg.TopicRetention)
 	maps.Copy(cfg.TopicRetention, g.Config.TopicRetention)
+	cfg.TopicMaxAge = maps.Clone(c.cfg.TopicMaxAge)
+	maps.Copy(cfg.TopicMaxAge, g.Config.TopicMaxAge)
 	cfg.Subscriptions = maps.Clone(c.cfg.Subscriptions)
 	for group, topics := range g.Config.Subscriptions {
 		cfg.Subscriptions[group] = slices.Concat(cfg.Subscriptions[group], topics)

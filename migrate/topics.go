@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -21,6 +22,7 @@ const (
 	attrCleanup   = "cleanup.policy"
 	attrQueueType = "queue.type"
 	attrRetention = "retention.ms"
+	attrMaxAge    = "max.age.ms"
 	attrType      = "message.type"
 
 	typeMixed = "MIXED"
@@ -158,7 +160,8 @@ const forever = time.Duration(math.MaxInt64)
 
 // retention returns how long the queue keeps messages, and whether its topic sets that.
 func (q queue) retention() (d time.Duration, own bool) {
-	d, _ = time.ParseDuration(q.topics[q.topic].Attributes.Map()[attrRetention] + "ms") // 0 without one
+	all := q.topics[q.topic].Attributes.Map()
+	d, _ = time.ParseDuration(cmp.Or(all[attrMaxAge], all[attrRetention]) + "ms") // 0 without one
 	if own = d != 0; !own {
 		d = q.duration("fileReservedTime", time.Hour)
 	}

@@ -80,6 +80,10 @@ func TestAStartWithoutDurableDeletesOnlyItsOwnMessages(t *testing.T) {
 			r.cfg.Dir = r.t.TempDir()
 			require.NoError(r.t, r.c.Backup(r.t.Context(), r.cfg.Dir))
 		},
+		"upgraded": func(r *directoryRig) { // earlier releases wrote no record
+			require.NoError(r.t, os.Remove(filepath.Join(r.cfg.Dir, "broker-a-0", "config", "durable.json")))
+			r.reopen(true)
+		},
 		"corrupt record": func(r *directoryRig) {
 			require.NoError(r.t, os.WriteFile(filepath.Join(r.cfg.Dir, "broker-a-0", "config", "durable.json"), []byte("x"), 0o644))
 		},
@@ -216,9 +220,47 @@ func TestAReplicaThatNeverHadDurableKeepsDurableMessages(t *testing.T) {
 	})
 }
 
+func withSmallestLimit(cfg *pocketmq.ClusterConfig) {
+	cfg.Groups = pair(0, pocketmq.BrokerConfig{MaxBytes: 4 << 20})
+}
+
+// sendLarge sends up to n messages of 64 KiB, and stops at an error.
+func (r *retentionRig) sendLarge(n int) (sent int, _ error) {
+	p := producer(r.t, r.c, pocketmq.ProducerConfig{CompressOver: -1, Retries: -1})
+	for ; sent < n; sent++ {
+		if _, err := p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 64<<10)}); err != nil {
+			return sent, err
+		}
+		time.Sleep(time.Second) // with AsyncFlush, a deletion may wait for the next sync
+	}
+	return sent, nil
+}
+
+func TestAFullDirectoryDrainsWithoutDurable(t *testing.T) {
+	eachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
+		r := newDirectoryRig(t, declaring("g"), withSmallestLimit)
+		sent, err := r.sendLarge(100)
+		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+		r.reopen(false)
+		var in inbox
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Pop: pop, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+			if msgs[0].ReconsumeTimes == 0 {
+				return errTrial
+			}
+			return in.handler("")(ctx, msgs)
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute) // a full broker retries few at a time
+		defer cancel()
+		require.NoError(t, r.c.WaitConsumed(ctx, "g"))
+		time.Sleep(20 * time.Second)
+		assert.Equal(t, sent, len(in.bodies()))
+		assert.NoError(t, second(r.sendLarge(20)))
+	})
+}
+
 func TestAStartWithoutDurableStaysWithinItsLimit(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newDirectoryRig(t, declaring("g"), func(cfg *pocketmq.ClusterConfig) { cfg.Groups = pair(0, pocketmq.BrokerConfig{MaxBytes: 4 << 20}) })
+		r := newDirectoryRig(t, declaring("g"), withSmallestLimit)
 		r.send("T", 0, 5, 0)
 		r.reopen(false)
 		for range 1300 {

@@ -25,6 +25,16 @@ func TestATopicsRetentionIsSetAndShown(t *testing.T) {
 	})
 }
 
+func TestATopicsMaxAgeIsSetAndShown(t *testing.T) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
+		o.ok("topic create events --max-age 1m")
+		assert.Contains(o, o.ok("topic describe events"), "max.age.ms=60000")
+		o.ok("topic update events --max-age never")
+		assert.NotContains(o, o.ok("topic describe events"), "max.age.ms")
+		o.fails("topic update events --max-age broker", command.ExitUsage, "never")
+	})
+}
+
 func TestServeKeepsUnconsumedMessagesOnRequest(t *testing.T) {
 	assert.Contains(t, call(t, "", "serve", "-keep-unconsumed", "-print-config").out, "pocketmq.keepUnconsumed=true\n")
 	assert.NotContains(t, call(t, "", "serve", "-keep-unconsumed=false", "-print-config").out, "keepUnconsumed")

@@ -41,6 +41,7 @@ type Config struct {
 	Topics         map[string]int           // configured topics and their queue counts
 	Compacted      map[string]int           // likewise
 	Retention      map[string]time.Duration // of some of Topics; see topics.Retention
+	MaxAge         map[string]time.Duration // likewise
 	Subscriptions  map[string][]string      // declared topics, by consumer group
 	KeepUnconsumed bool
 	Durable        bool // needs KeepUnconsumed

@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -62,7 +63,7 @@ func (m *Metadata) Reconfigure(topic, group string) error {
 	return m.applyConfig(func(t, g string) bool { return g == group && (t == topic || topic == "") })
 }
 
-// ApplyConfig applies Config.Topics, Config.Compacted, Config.Retention and Config.Subscriptions. It never removes queues.
+// ApplyConfig applies Config.Topics, Config.Compacted, Config.Retention, Config.MaxAge and Config.Subscriptions. It never removes queues.
 func (m *Metadata) ApplyConfig() error {
 	return m.applyConfig(func(string, string) bool { return true })
 }
@@ -95,12 +96,16 @@ func (m *Metadata) applyConfig(match func(topic, group string) bool) error {
 		return err
 	}
 	configs = nil
-	for _, name := range slices.Sorted(maps.Keys(m.cfg.Retention)) {
-		if c, ok := m.Topics.Get(name); ok && match(name, "") {
-			c.Attributes = topics.SetRetention(m.cfg.Retention[name])
-			configs = append(configs, c)
+	set := func(ages map[string]time.Duration, change func(time.Duration) protocol.Attributes) {
+		for _, name := range slices.Sorted(maps.Keys(ages)) {
+			if c, ok := m.Topics.Get(name); ok && match(name, "") {
+				c.Attributes = change(ages[name])
+				configs = append(configs, c)
+			}
 		}
 	}
+	set(m.cfg.Retention, topics.SetRetention)
+	set(m.cfg.MaxAge, topics.SetMaxAge)
 	_, err := m.Topics.Put(time.Now(), configs...)
 	return err
 }
@@ -121,7 +126,8 @@ func (m *Metadata) Retentions() map[string]time.Duration {
 		configs, version := m.Topics.Snapshot()
 		known = &derived[time.Duration]{version, make(map[string]time.Duration)}
 		for _, c := range configs {
-			if d := topics.Retention(c.Attributes); d != 0 {
+			d := cmp.Or(topics.MaxAge(c.Attributes), topics.Retention(c.Attributes))
+			if d != 0 {
 				known.topics[c.Name] = d
 			} else if brokerlist.IsProvisional(c.Attributes) && !topics.IsCompacted(c.Attributes) {
 				known.topics[c.Name] = -1
@@ -130,6 +136,12 @@ func (m *Metadata) Retentions() map[string]time.Duration {
 		m.retentions.Store(known)
 	}
 	return known.topics
+}
+
+// MaxAge returns that of a topic, or of a lite topic's parent; see topics.MaxAge.
+func (m *Metadata) MaxAge(topic string) time.Duration {
+	config, _ := m.Topics.Stored(lite.Topic(topic).Owner())
+	return topics.MaxAge(config.Attributes)
 }
 
 // derived is a value by topic that was computed from one version of a table.

@@ -12,8 +12,8 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// A reader keeps only some ranges of its queue if the directory is no longer durable, or if its
-// subscription has expired. See docs/internals/durable.md.
+// A reader keeps only some ranges of its queue if the directory is no longer durable, if its
+// subscription has expired, or if its topic has a maximum age. See docs/internals/durable.md.
 
 // ranges are sorted and disjoint ranges of offsets.
 type ranges []store.Range
@@ -173,8 +173,8 @@ func (p *Policy) restricted(readers iter.Seq[reader]) iter.Seq[reader] {
 
 // restrict limits a reader to the messages that it keeps.
 func (p *Policy) restrict(r reader, scan durableScan) reader {
-	onlyDurable := p.keepsOnlyDurable(r)
-	if !onlyDurable && r.expiredAt.IsZero() {
+	onlyDurable, maxAge := p.keepsOnlyDurable(r), p.Meta.MaxAge(r.queue.Topic)
+	if r.expired || !onlyDurable && r.expiredAt.IsZero() && maxAge == 0 {
 		return r
 	}
 	st, q := p.Storage.Store(), r.queue
@@ -187,7 +187,12 @@ func (p *Policy) restrict(r reader, scan durableScan) reader {
 			end = endOfStored(st, q, min(r.next, later), later)
 		}
 	}
-	r.within = kept.clip(max(r.next, st.MinOffset(q.Topic, q.ID)), end)
+	first := max(r.next, st.MinOffset(q.Topic, q.ID))
+	if maxAge > 0 && r.lag > 0 {
+		young, _ := st.OffsetByTime(q.Topic, q.ID, time.Now().Add(-maxAge), store.LowerBoundary) // 0 after an error
+		first = max(first, young)
+	}
+	r.within = kept.clip(first, end)
 	r.expired = len(r.within) == 0
 	r.lag = min(r.lag, r.within.clip(0, st.MaxOffset(q.Topic, q.ID)).count())
 	return r

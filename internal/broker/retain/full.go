@@ -103,6 +103,9 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64) holder {
 	what := fmt.Sprintf("messages of topic %s for consumer group %s", b.Topic, b.Group)
 	remedy := "consume or skip them (Admin.SkipBacklog)"
 	switch {
+	case p.Meta.Mark.Any() && p.Meta.MaxAge(b.Topic) > 0 && !message.HoldsCopies(b.Topic):
+		what = fmt.Sprintf("messages of topic %s for its maximum age", b.Topic)
+		remedy = "wait, or lower that age"
 	case b.Group == "" && b.Topic == message.DiscardedTransactionTopic:
 		what = "discarded transactions in topic " + b.Topic
 		remedy = "consume them"

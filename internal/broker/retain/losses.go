@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -49,7 +51,7 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 	for _, lost := range p.sum(func(r reader) int64 {
 		gone := queues[r.queue]
 		first := max(gone.Min, r.next)
-		if first >= gone.Max || r.group == "" && r.within != nil { // only durable messages await a subscription
+		if first >= gone.Max || !p.expectsAll(r) {
 			return 0
 		}
 		_, finished := p.Popped(r.finisher(), r.queue.Topic, r.queue.ID, first)
@@ -72,6 +74,20 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 			"topic", topic, "messages", early[topic], "reason", why, risk.Lost())
 		p.Events.UnconsumedDeleted("", topic, early[topic], string(why))
 	}
+}
+
+// expectsAll reports whether every message that a reader has not finished is a loss. Only durable
+// messages await a subscription, and a reader of an event log may save its position elsewhere.
+func (p *Policy) expectsAll(r reader) bool {
+	topic := r.queue.Topic
+	switch {
+	case r.group == "":
+		return r.within == nil
+	case p.Meta.MaxAge(topic) == 0 || message.HoldsCopies(topic) || message.IsLightQueue(topic):
+		return true
+	}
+	declared := p.Records(r.group).Of(topic).State == protocol.SubscriptionDeclared
+	return declared || r.next > 0 || p.Meta.HasOffsets(r.group, topic)
 }
 
 // Missed is the metadata's hook of that name. The reason for the deletion is no longer known.

@@ -89,7 +89,7 @@ func (p *Policy) unrestrictedReaders() iter.Seq[reader] {
 				r.lag = max(stored.Max-max(r.next, stored.Min), 0)
 			case !p.awaitsSubscription(readership, q.Topic) && !p.mayHaveUnnamed(readership, q.Topic):
 				continue
-			case !message.IsLightQueue(q.Topic) && !readership[q.Topic].broadcast:
+			case !message.IsLightQueue(q.Topic) && !readership[q.Topic].broadcast && p.Meta.MaxAge(q.Topic) == 0:
 				parents[q] = stored
 				continue
 			}

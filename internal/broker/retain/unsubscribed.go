@@ -36,8 +36,12 @@ func (p *Policy) noteReadership(all readership, s progress.Scope) {
 }
 
 // awaitsSubscription reports whether a topic keeps its durable messages for its first subscription.
+// One with a maximum age keeps them for any later reader.
 func (p *Policy) awaitsSubscription(all readership, topic string) bool {
 	topic = lite.Topic(topic).Owner()
+	if p.Meta.Mark.Any() && p.Meta.MaxAge(topic) > 0 && !message.HoldsCopies(topic) {
+		return true
+	}
 	return !all[topic].subscribed && p.keepsUnread(all, topic)
 }
 

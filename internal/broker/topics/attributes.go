@@ -18,6 +18,7 @@ const (
 	attrReserve     = "reserve.time"
 	attrExpiration  = "lite.topic.expiration" // in minutes
 	attrRetention   = "retention.ms"          // PocketMQ only; -1 = forever, and 0 removes it
+	attrMaxAge      = "max.age.ms"            // PocketMQ only; 0 removes it
 	attrDraining    = "pocketmq.draining"     // 1 while removed queues stay readable; 0 removes it
 )
 
@@ -97,21 +98,31 @@ func NamesQueueType(changes protocol.Attributes) bool {
 const MaxRetention = 100 * 365 * 24 * time.Hour
 
 // Retention returns the retention in a topic's stored attributes: -1 for forever, 0 for the broker's.
-func Retention(a protocol.Attributes) time.Duration {
-	if !strings.Contains(string(a), `"`+attrRetention+`":`) {
+func Retention(a protocol.Attributes) time.Duration { return durationOf(a, attrRetention) }
+
+// MaxAge returns the age at which a topic's messages are deleted, consumed or not, or 0. It replaces Retention.
+func MaxAge(a protocol.Attributes) time.Duration { return durationOf(a, attrMaxAge) }
+
+func durationOf(a protocol.Attributes, name string) time.Duration {
+	if !strings.Contains(string(a), `"`+name+`":`) {
 		return 0
 	}
-	millis, _ := strconv.ParseInt(a.Map()[attrRetention], 10, 64) // alter has checked it
+	millis, _ := strconv.ParseInt(a.Map()[name], 10, 64) // alter has checked it
 	return max(time.Duration(millis)*time.Millisecond, -1)
 }
 
 // SetRetention returns the attribute change after which Retention returns d, rounded up to milliseconds.
-func SetRetention(d time.Duration) protocol.Attributes {
+func SetRetention(d time.Duration) protocol.Attributes { return setDuration(attrRetention, d) }
+
+// SetMaxAge is SetRetention for MaxAge. A negative d removes it.
+func SetMaxAge(d time.Duration) protocol.Attributes { return setDuration(attrMaxAge, max(d, 0)) }
+
+func setDuration(name string, d time.Duration) protocol.Attributes {
 	millis := int64(-1)
 	if d >= 0 {
 		millis = (d + time.Millisecond - 1).Milliseconds()
 	}
-	return protocol.AttributesOf(map[string]string{"+" + attrRetention: strconv.FormatInt(millis, 10)})
+	return protocol.AttributesOf(map[string]string{"+" + name: strconv.FormatInt(millis, 10)})
 }
 
 // IsDraining reports whether a topic's stored attributes show that it has more read queues than were requested.
@@ -156,6 +167,9 @@ func checkAttribute(name, value string) (known, ok bool) {
 	case attrExpiration:
 		minutes, err := strconv.Atoi(value)
 		return true, err == nil && minutes >= -1 && minutes <= MaxLiteExpiration
+	case attrMaxAge:
+		millis, err := strconv.ParseInt(value, 10, 64)
+		return true, err == nil && millis >= 0 && millis <= MaxRetention.Milliseconds()
 	case attrRetention:
 		millis, err := strconv.ParseInt(value, 10, 64)
 		return true, err == nil && millis >= -1 && millis <= MaxRetention.Milliseconds()
@@ -190,7 +204,7 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 			return "", protocol.Errorf(protocol.SystemError, "topic[%s]: value %q of attribute %s is not supported", topic, value, name)
 		}
 		all[name] = value
-		if value == "0" && (name == attrRetention || name == attrDraining) {
+		if value == "0" && (name == attrRetention || name == attrMaxAge || name == attrDraining) {
 			delete(all, name)
 		}
 	}
@@ -198,7 +212,7 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 	if !create && IsCompacted(altered) != IsCompacted(have) {
 		return "", protocol.Errorf(protocol.SystemError, "topic[%s]: attribute %s cannot be changed; delete the topic and create it again", topic, attrCleanup)
 	}
-	if IsCompacted(altered) && Retention(altered) != 0 {
+	if IsCompacted(altered) && cmp.Or(MaxAge(altered), Retention(altered)) != 0 {
 		return "", protocol.Errorf(protocol.InvalidParameter, "topic[%s]: a compacted topic keeps its keys forever, and cannot have a retention", topic)
 	}
 	if IsCompacted(altered) && MessageType(altered) == Lite {

@@ -151,7 +151,8 @@ func (b *BrokerSpec) Keys(ctx context.Context) []Key {
 		boolKey("traceTopicEnable", "", &b.trace).printedIf(false),
 		topicsKey("pocketmq.topics", "Topics", &c.Topics),
 		topicsKey("pocketmq.compactedTopics", "CompactedTopics", &c.CompactedTopics),
-		b.topicRetentionKey().printedIf(len(c.TopicRetention) > 0),
+		topicAgesKey("pocketmq.topicRetention", "TopicRetention", &c.TopicRetention, format.ParseTopicRetention).printedIf(len(c.TopicRetention) > 0),
+		topicAgesKey("pocketmq.topicMaxAge", "TopicMaxAge", &c.TopicMaxAge, format.ParseMaxAge).printedIf(len(c.TopicMaxAge) > 0),
 		b.subscriptionsKey().printedIf(len(c.Subscriptions) > 0),
 		durationKey("pocketmq.tombstoneRetention", "", &c.TombstoneRetention, format.Day, time.Hour),
 
@@ -393,13 +394,13 @@ func (b *BrokerSpec) retentionKey() Key {
 	return k
 }
 
-func (b *BrokerSpec) topicRetentionKey() Key {
-	return Key{"pocketmq.topicRetention", "TopicRetention",
+func topicAgesKey(name, field string, ages *map[string]time.Duration, parse func(string) (time.Duration, error)) Key {
+	return Key{name, field,
 		func(text string) (err error) {
-			b.Config.TopicRetention = make(map[string]time.Duration)
+			*ages = make(map[string]time.Duration)
 			for _, entry := range format.SplitList(text) {
 				topic, value, _ := strings.Cut(entry, ":")
-				if b.Config.TopicRetention[strings.TrimSpace(topic)], err = format.ParseTopicRetention(value); err != nil {
+				if (*ages)[strings.TrimSpace(topic)], err = parse(value); err != nil {
 					return fmt.Errorf("%s: want TOPIC:TIME: %w", entry, err)
 				}
 			}
@@ -407,8 +408,8 @@ func (b *BrokerSpec) topicRetentionKey() Key {
 		},
 		func() string {
 			var list []string
-			for _, topic := range slices.Sorted(maps.Keys(b.Config.TopicRetention)) {
-				list = append(list, topic+":"+format.FormatTopicRetention(b.Config.TopicRetention[topic]))
+			for _, topic := range slices.Sorted(maps.Keys(*ages)) {
+				list = append(list, topic+":"+format.FormatTopicRetention((*ages)[topic]))
 			}
 			return strings.Join(list, ";")
 		}}

@@ -289,6 +289,15 @@ func ParseTopicRetention(text string) (time.Duration, error) {
 	return d, err
 }
 
+// ParseMaxAge parses a pocketmq.TopicConfig.MaxAge.
+func ParseMaxAge(text string) (time.Duration, error) {
+	d, err := ParseTopicRetention(text)
+	if err != nil || d == pocketmq.RetentionOfBroker {
+		return 0, errors.New("want a time of at least 1s, or never")
+	}
+	return d, nil
+}
+
 func FormatTopicRetention(d time.Duration) string {
 	switch d {
 	case 0, pocketmq.RetentionOfBroker:

@@ -84,6 +84,10 @@ func defineTopicFlags(f *ClientFlags, cmd *cobra.Command, t *pocketmq.TopicConfi
 		t.Retention, err = format.ParseTopicRetention(text)
 		return err
 	})
+	flags.Func("max-age", "keep messages for `TIME`, consumed or not, as an event log (new topics: never)", func(text string) (err error) {
+		t.MaxAge, err = format.ParseMaxAge(text)
+		return err
+	})
 	flags.Func("lite-expiration", "delete a lite topic after `TIME` without a message: 15m to 30d, or never (new topics: never)", func(text string) (err error) {
 		if t.LiteExpiration, err = format.ParseTopicRetention(text); err != nil || t.LiteExpiration == pocketmq.RetentionOfBroker {
 			return errors.New("want a time from 15m to 30d, or never")
@@ -125,7 +129,7 @@ func topicUpdateCommand(f *ClientFlags) *cobra.Command {
 		return s.done(s.Admin.UpdateTopic(ctx, args[0], pocketmq.TopicUpdate{
 			ReadQueues: ifGiven(cmd, "queues", t.ReadQueues), WriteQueues: ifGiven(cmd, "write-queues", t.WriteQueues),
 			Order: ifGiven(cmd, "order", t.Order), Perm: t.Perm, MessageType: t.MessageType, Retention: t.Retention, Brokers: t.Brokers,
-			LiteExpiration: t.LiteExpiration,
+			LiteExpiration: t.LiteExpiration, MaxAge: t.MaxAge,
 		}), "updated", "topic", args[0])
 	}, (*Session).TopicNames)
 }
