@@ -86,6 +86,9 @@ func fixtureKinds() []fixtureKind {
 					fixtureKind{name + "-outage-" + ending, 5, pocketmq.BrokerGroup{Name: group.Name}, writeOutage(end), verifyOutage})
 			}
 			group.Config.Retention = movedRetention
+			if !group.Config.Failover {
+				kinds = append(kinds, fixtureKind{name + "-durable-" + ending, 6, group, endedBy(writeOnceDurable, end), verifyOnceDurable})
+			}
 			keeping := group
 			keeping.Config.KeepUnconsumed = true
 			kinds = append(kinds,
