@@ -1,7 +1,6 @@
 package pocketmq_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +23,8 @@ import (
 // TestKeepingHistories varies what users and operators do. Its model knows only what they know:
 // what was sent, who subscribed, what was consumed, and which losses were reported. A group must
 // receive what was sent during its subscription, or get a report. With KeepUnconsumed, only a
-// subscription that may have expired can lose messages at all.
+// subscription that may have expired can lose messages at all. A message that was sent with Durable
+// is never lost, whatever the config of later starts.
 func TestKeepingHistories(t *testing.T) {
 	t.Parallel()
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(4, 12)), func(t *testing.T, rec *testenv.Run) {
@@ -33,6 +33,7 @@ func TestKeepingHistories(t *testing.T) {
 			h.send, h.send, h.send, h.send, h.runGroup, h.runGroup, h.runGroup, h.visit, h.wait, h.wait,
 			h.declare, h.giveUp, h.grow, h.fillDisk, h.restartMember, h.restartMember, h.restoreBackup,
 			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming, h.visitSlave, h.peek, h.postpone, h.makeDeadLetters, h.resolveDeadLetters,
+			h.reconfigure, h.reconfigure, h.reconfigure, h.shrink, h.withOtherGroups,
 		}
 		for range 30 {
 			pick(h.rng, operations)()
@@ -71,6 +72,8 @@ type keepingHistory struct {
 	groups, topics []string
 	hasLate        bool // topic "late" exists
 	sent           int
+	queues         map[string]int  // by topic; the config may have fewer
+	durable        map[string]bool // the bodies that were sent with Durable
 
 	mu    sync.Mutex // guards owed and letters, while consumers run
 	model map[groupTopic]*subscriptionModel
@@ -83,13 +86,14 @@ func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 	h := &keepingHistory{
 		t: t, rec: rec, rng: rand.New(rand.NewPCG(rec.Seed, 0)), model: make(map[groupTopic]*subscriptionModel),
 		groups: []string{"g", "h"}, topics: []string{"T", "U", "late"}, unclaimed: make(map[string][]string), letters: make(map[string]bool),
+		queues: map[string]int{"T": 1, "U": 2, "late": 2}, durable: make(map[string]bool),
 	}
 	for _, group := range h.groups {
 		for _, topic := range h.topics {
 			h.model[groupTopic{group, topic}] = &subscriptionModel{owed: make(map[string]bool)}
 		}
 	}
-	broker := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: smallFile, Retention: shortRetention, KeepUnconsumed: rec.Seed%4 != 0}
+	broker := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: smallFile, Retention: shortRetention, KeepUnconsumed: rec.Seed%4 > 1}
 	h.cfg = pocketmq.ClusterConfig{
 		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2, "noise": 1, "doomed": 1},
 		Groups: pair(int(rec.Seed%3), broker), Durable: rec.Seed%4 == 1, Subscriptions: map[string][]string{"failing": {"doomed"}},
@@ -98,9 +102,7 @@ func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 		h.cfg.Groups[0].Config.MaxBytes = 4 << 20
 	}
 	for _, topic := range h.topics {
-		if h.cfg.Durable {
-			h.unclaimed[topic] = nil
-		}
+		h.unclaimed[topic] = nil
 	}
 	if rec.Seed%3 == 2 {
 		withFailover(&h.cfg)
@@ -112,12 +114,22 @@ func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 func (h *keepingHistory) start() {
 	h.c = run(h.t, h.cfg)
 	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{})
-	if h.cfg.Durable { // or it would keep the noise
+	if h.mayBeDurable() { // or it would keep the noise
 		consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: all("noise"), Handler: new(inbox).handler("")})
 	}
 }
 
-func (h *keepingHistory) keeps() bool { return h.cfg.Groups[0].Config.KeepUnconsumed }
+func (h *keepingHistory) mayBeDurable() bool { return h.rec.Seed%4 != 3 && h.rec.Seed%8 != 4 }
+
+// nextBody returns the body of the next message.
+func (h *keepingHistory) nextBody() string {
+	h.sent++
+	body := fmt.Sprint(h.sent)
+	h.durable[body] = h.cfg.Durable
+	return body
+}
+
+func (h *keepingHistory) keeps() bool { return h.cfg.Durable || h.cfg.Groups[0].Config.KeepUnconsumed }
 
 func (h *keepingHistory) exists(topic string) bool { return topic != "late" || h.hasLate }
 
@@ -128,8 +140,7 @@ func (h *keepingHistory) sendTo(topic string) {
 		h.putTopic(topic, 0)
 	}
 	for range 1 + h.rng.IntN(6) {
-		h.sent++
-		body := fmt.Sprint(h.sent)
+		body := h.nextBody()
 		h.eachGroup(topic, func(s *subscriptionModel) { // first, because a consumer may be running
 			if s.certain() {
 				s.owed[body] = h.keeps()
@@ -138,7 +149,7 @@ func (h *keepingHistory) sendTo(topic string) {
 		_, err := h.p.Send(h.t.Context(), text(topic, "%s", body))
 		if h.rec.Op("send %s to %s: %v", body, topic, err); err != nil {
 			h.eachGroup(topic, func(s *subscriptionModel) { delete(s.owed, body) })
-		} else if unclaimed, waits := h.unclaimed[topic]; waits {
+		} else if unclaimed, waits := h.unclaimed[topic]; waits && h.cfg.Durable {
 			h.unclaimed[topic] = append(unclaimed, body)
 		}
 		_, _ = h.p.Send(h.t.Context(), &pocketmq.Message{Topic: "noise", Body: make([]byte, 2000)}) // it only takes space
@@ -155,7 +166,7 @@ func (h *keepingHistory) eachGroup(topic string, f func(*subscriptionModel)) {
 
 // putTopic creates or updates a topic. A retention of 0 changes none.
 func (h *keepingHistory) putTopic(topic string, retention time.Duration) {
-	config := pocketmq.TopicConfig{Name: topic, ReadQueues: cmp.Or(h.cfg.Topics[topic], 2), Retention: retention}
+	config := pocketmq.TopicConfig{Name: topic, ReadQueues: h.queues[topic], Retention: retention}
 	h.rec.Op("give %s %d queues and the retention %v", topic, config.ReadQueues, retention)
 	require.NoError(h.t, h.c.Admin().CreateTopic(h.t.Context(), config))
 	h.hasLate = h.hasLate || topic == "late"
@@ -246,10 +257,11 @@ func (h *keepingHistory) makeDeadLetters() {
 	})
 	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("doomed"), Pop: h.rng.IntN(2) == 0, Handler: giveUp})
 	for range 1 + h.rng.IntN(5) {
-		h.sent++
-		_, err := h.p.Send(h.t.Context(), text("doomed", "%d", h.sent))
-		if h.rec.Op("make the dead letter %d: %v", h.sent, err); err == nil {
-			stays(fmt.Sprint(h.sent))
+		body := h.nextBody()
+		_, err := h.p.Send(h.t.Context(), text("doomed", "%s", body))
+		h.rec.Op("make the dead letter %s: %v", body, err)
+		if err == nil {
+			stays(body)
 		}
 	}
 	time.Sleep(5 * time.Second)
@@ -262,7 +274,7 @@ func (h *keepingHistory) deadLetters() []*pocketmq.MessageExt {
 	require.NoError(h.t, err)
 	bodies := textsOfLetters(letters)
 	for body, stays := range h.letters {
-		if !stays || h.keeps() {
+		if !stays || h.durable[body] || h.cfg.Groups[0].Config.KeepUnconsumed {
 			assert.Equal(h.t, stays, slices.Contains(bodies, body), "dead letter %s is listed", body)
 		}
 	}
@@ -296,7 +308,7 @@ func (h *keepingHistory) ran(group string, topics []string, since time.Time) {
 			s.begun, s.unused = true, 0
 		} else if s.unused += time.Since(since); !s.certain() {
 			for body := range s.owed {
-				s.owed[body] = false
+				s.owed[body] = h.durable[body]
 			}
 		}
 	}
@@ -465,15 +477,80 @@ func (h *keepingHistory) giveUp() {
 func (h *keepingHistory) grow() {
 	if len(h.cfg.Groups) == 1 {
 		h.rec.Op("add broker-b")
-		g := pocketmq.BrokerGroup{Name: "broker-b", Config: h.cfg.Groups[0].Config}
-		g.Config.Failover, g.Config.Replication = false, pocketmq.AsyncReplication
+		g := h.plainGroup("broker-b")
 		require.NoError(h.t, h.c.AddGroup(h.t.Context(), g))
 		h.cfg.Groups = append(h.cfg.Groups, g)
 	} else {
-		h.cfg.Topics["T"]++
+		h.queues["T"]++
 		h.putTopic("T", 0)
 	}
 	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
+}
+
+// shrink asks for one queue. Brokers may refuse that, or keep the others readable.
+func (h *keepingHistory) shrink() {
+	topic, unprotected := pick(h.rng, h.topics[:2]), false
+	h.eachGroup(topic, func(s *subscriptionModel) {
+		unprotected = unprotected || !s.certain() && slices.Contains(slices.Collect(maps.Values(s.owed)), false)
+	})
+	if unprotected { // the backlog of an expired subscription may be removed without a report
+		return
+	}
+	err := h.c.Admin().CreateTopic(h.t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 1})
+	h.rec.Op("give %s one queue: %v", topic, err)
+	if err == nil {
+		h.queues[topic], h.cfg.Topics[topic] = 1, 1
+		h.reopen() // or a member's restart would apply the former config
+		return
+	}
+	require.ErrorIs(h.t, err, pocketmq.ErrIllegalOperation)
+	h.putTopic(topic, 0)
+}
+
+// reconfigure starts the cluster with another Durable, limit and number of queues.
+func (h *keepingHistory) reconfigure() {
+	h.cfg.Durable = h.mayBeDurable() && !h.cfg.Durable
+	limit, topic := pick(h.rng, []int64{0, 4 << 20, 8 << 20}), pick(h.rng, h.topics[:2])
+	h.cfg.Groups[0].Config.MaxBytes = limit
+	h.cfg.Topics[topic] = 1 + h.rng.IntN(3)
+	h.queues[topic] = max(h.queues[topic], h.cfg.Topics[topic])
+	h.rec.Op("configure Durable %v, the limit %d and the topics %v", h.cfg.Durable, limit, h.cfg.Topics)
+	pick(h.rng, []func(){h.reopen, h.reopen, h.restoreBackup})()
+}
+
+// withOtherGroups runs the cluster for a while with its later broker groups dropped or renamed.
+// Afterwards all of them run, because the model owes their messages.
+func (h *keepingHistory) withOtherGroups() {
+	away := slices.Clone(h.cfg.Groups[1:])
+	h.cfg.Groups = h.cfg.Groups[:1:1]
+	if len(away) < 2 && h.rng.IntN(2) == 0 {
+		h.cfg.Groups = append(h.cfg.Groups, h.plainGroup(fmt.Sprint("renamed-", len(away))))
+	}
+	h.reopen()
+	h.sendTo(pick(h.rng, h.topics[:2]))
+	h.wait()
+	h.cfg.Groups = append(h.cfg.Groups, away...)
+	h.reopen()
+}
+
+func (h *keepingHistory) plainGroup(name string) pocketmq.BrokerGroup {
+	g := pocketmq.BrokerGroup{Name: name, Config: h.cfg.Groups[0].Config}
+	g.Config.Failover, g.Config.Replication = false, pocketmq.AsyncReplication
+	return g
+}
+
+// reopen closes or kills the cluster, and starts it with the current config.
+func (h *keepingHistory) reopen() {
+	killed := h.rng.IntN(3) == 0
+	h.rec.Op("restart with %d broker groups, the last one %s; killed: %v", len(h.cfg.Groups), h.cfg.Groups[len(h.cfg.Groups)-1].Name, killed)
+	if killed {
+		for _, b := range slices.Collect(h.c.Brokers()) {
+			require.NoError(h.t, h.c.Kill(b.Name(), b.ID()))
+		}
+	}
+	stop(h.t, h.c)
+	h.wait()
+	h.start()
 }
 
 func (h *keepingHistory) fillDisk() {
@@ -519,6 +596,10 @@ func (h *keepingHistory) restoreBackup() {
 }
 
 func (h *keepingHistory) checkProgress() {
+	if len(h.cfg.Groups) > 1 && h.rng.IntN(2) == 0 { // their directories must block nothing
+		h.cfg.Groups = h.cfg.Groups[:1]
+		h.reopen()
+	}
 	phase := progressPhase{c: h.c, topic: "T", retention: shortRetention}
 	for _, topic := range h.topics {
 		h.putTopic(topic, shortRetention)
