@@ -97,12 +97,13 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 			budget = max(budget, spare/2)
 		}
 		plan.budget = min(plan.budget, budget)
-		helpsRefused := spare < d.refused && spare+ld.gain >= d.refused
-		if l.free < l.needed(ld) || helpsRefused {
+		isFull, refuses := l.free < l.needed(ld), spare < d.refused
+		plan.readsKeys = plan.readsKeys || s.compacted && (isFull || refuses)
+		helpsRefused := refuses && spare+ld.gain+s.tombstoneBytes >= d.refused
+		if isFull || helpsRefused {
 			plan.least = min(cmp.Or(plan.least, f.gain), f.gain)
 		}
 	}
-	plan.readsKeys = plan.least > 0 && s.compacted
 	plan.files = plan.stretch(s, reach)
 	if plan.files == 0 && plan.least > 0 && g.cfg.keeps() && s.files[len(s.files)-1].Base <= g.log.Written() {
 		plan.rolls = s.stretchToGain(plan.least, reach) > 0

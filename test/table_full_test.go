@@ -92,3 +92,23 @@ func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
 		requireWithin(t, 5*time.Minute, "expired tombstones fill the broker", func() error { return write(0, false) })
 	})
 }
+
+// The broker is not full, and only the keys show that it could make room.
+func TestDeletedValuesYieldToALargeMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := keeping(0)
+		cfg.CompactedTopics = map[string]int{"KV": 1}
+		r := newLimitRig(t, cfg)
+		value := make([]byte, 100_000)
+		_, _ = rand.Read(value) // it must not compress
+		for key := range 12 {
+			require.NoError(t, r.putSoon(key, value))
+		}
+		require.NoError(t, r.c.Admin().Compact(t.Context(), "KV"))
+		time.Sleep(time.Minute)
+		for key := range 12 {
+			require.NoError(t, r.putSoon(key, nil))
+		}
+		requireWithin(t, time.Minute, "the message is refused", func() error { return r.send(700_000) })
+	})
+}
