@@ -97,13 +97,12 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 			budget = max(budget, spare/2)
 		}
 		plan.budget = min(plan.budget, budget)
-		isFull, refuses := l.free < l.needed(ld), spare < d.refused
-		plan.readsKeys = plan.readsKeys || s.compacted && (isFull || refuses)
-		helpsRefused := refuses && spare+ld.gain+s.tombstoneBytes >= d.refused
-		if isFull || helpsRefused {
+		appendsWait := l.free < l.needed(ld) || d.refused > 0 && spare < d.refused
+		if appendsWait {
 			plan.least = min(cmp.Or(plan.least, f.gain), f.gain)
 		}
 	}
+	plan.readsKeys = plan.least > 0 && s.compacted
 	plan.files = plan.stretch(s, reach)
 	if plan.files == 0 && plan.least > 0 && g.cfg.keeps() && s.files[len(s.files)-1].Base <= g.log.Written() {
 		plan.rolls = s.stretchToGain(plan.least, reach) > 0
@@ -202,7 +201,8 @@ func (g *diskGuard) excessForSpace(deletable int64) (bytes int64) {
 		}
 		excess, short := l.excess(state.load, refused, deletable)
 		refusing := l.free < l.needed(state.load)
-		if excess == 0 && refusing && g.cfg.keeps() { // no held record is lost, and deliveries need the space
+		appendsWait := refusing || l.free < refused
+		if excess == 0 && appendsWait && g.cfg.keeps() { // no held record is lost, and the cleaner may free the rest
 			excess = deletable
 		}
 		if !l.ofDir {

@@ -149,29 +149,33 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 		if free >= floor {
 			continue
 		}
-		if p == ForMessage && k.bytes > lim.unit()/4 {
+		if p != ForMessage {
+			return l.refusalOf(lim, free, lim.needed(state.load), state.used)
+		}
+		neverFits := l.isOversized(lim, k)
+		if !neverFits && k.bytes > lim.unit()/4 {
 			l.mu.refusal = refusal{extra: floor - lim.reserved(state.load) - unseen.later, at: nowMillis()}
 		}
-		if p != ForMessage {
-			floor = lim.needed(state.load)
-		}
+		isDrained := l.log.Size()+unseen.bytes < 2*lim.unit() // its other files exceed those of a new directory
 		full := l.refusalOf(lim, free, floor, state.used)
-		full.Oversized = p == ForMessage && l.isOversized(lim, k)
+		full.Oversized = neverFits || isDrained && k.isLarge(lim)
 		return full
 	}
 	return nil
 }
+
+// isLarge reports whether a message's size may cause its refusal by an empty store. Otherwise another program has the space.
+func (k cost) isLarge(lim limit) bool { return k.bytes+k.later > lim.unit() }
 
 // isOversized reports whether a message would not even fit into an empty directory.
 func (l *ledger) isOversized(lim limit, k cost) bool {
 	const emptyDir = 2 * reserveWork
 	size := l.cfg.MaxBytes
 	if !lim.ofDir {
-		size = lim.free + l.log.Size() + emptyDir
+		size = lim.free + l.log.Size() + int64(len(l.log.Files()))*fileOverhead + emptyDir
 	}
 	alone := load{live: k.keptBytes(), debt: k.later, step: l.cfg.stepBytes(0, k.keptBytes()), largest: k.largest, waiting: true}
-	isLarge := k.bytes+k.later > lim.unit() // otherwise another program has the space
-	return isLarge && emptyDir+k.bytes+max(lim.reserved(alone), lim.min-lim.min/4) > size
+	return k.isLarge(lim) && emptyDir+k.bytes+max(lim.reserved(alone), lim.min-lim.min/4) > size
 }
 
 // stepFloor returns the free and borrowed space that a write needs whatever its share: both it and

@@ -174,7 +174,6 @@ func (qc *queueCount) addSurvivor(v consumequeue.Survivor) {
 func (qc *queueCount) addIfTombstone(offset, position, size int64) {
 	if _, found := slices.BinarySearch(qc.tombstones, offset); found {
 		qc.fileOf(position).tombstones += size
-		qc.tombstoneBytes += size
 	}
 }
 
@@ -357,9 +356,8 @@ type survey struct {
 	waiting  bool       // see load
 	fanOut   int64      // the most light queues of a pinned record
 
-	compacted      bool  // it has counted compacted queues for space
-	unreadKeys     bool  // some of their records may supersede others
-	tombstoneBytes int64 // of all files
+	compacted  bool // it has counted compacted queues for space
+	unreadKeys bool // some of their records may supersede others
 }
 
 // fileLoad is the live part of a log file.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -47,6 +48,7 @@ func TestFullBrokerHistories(t *testing.T) {
 			h.sleep(pick(h.rng, []time.Duration{0, time.Second, 12 * time.Second}))
 		}
 		h.drain()
+		h.sendLargest()
 		h.refill()
 		check(t, h.c)
 	})
@@ -379,6 +381,19 @@ func (h *fullHistory) awaitRoom(deadline time.Time) {
 		h.t.Fatalf("sends are refused %v after all was finished", refillTime)
 	}
 	h.bounded = true
+}
+
+// sendLargest expects a drained broker to take a message near its largest size, or to report that it never will.
+func (h *fullHistory) sendLargest() {
+	deadline := time.Now().Add(refillTime)
+	h.awaitRoom(deadline)
+	m := fullMessage{size: int(h.limit/8 + h.rng.Int64N(h.limit/10)), route: h.mix.Routes[0], timing: atOnce}
+	h.rec.Op("send the large message %+v", m)
+	isDecided := func() bool { return h.send(m, 1) || strings.Contains(h.refusal.Error(), "also when it is empty") }
+	if !h.within(deadline, isDecided) {
+		h.t.Fatalf("sends are refused for %d bytes, %v after all was finished", m.size, refillTime)
+	}
+	h.drain()
 }
 
 // refill expects a drained broker to take a new backlog.
