@@ -42,16 +42,22 @@ func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup strin
 }
 
 // ResumeTransaction reopens a transaction that a broker discarded.
-// discarded is its copy, consumed from the topic TRANS_CHECK_MAX_TIME_TOPIC. Resuming a
-// copy twice can deliver the message twice.
+// discarded is its copy, consumed from the topic TRANS_CHECK_MAX_TIME_TOPIC, or a retry or
+// dead letter of that. Resuming a copy twice can deliver the message twice.
 //
 // Errors: ErrInvalidConfig for any other message, or if its broker group is unknown;
+// ErrDiskFull until earlier copies are consumed, or while a broker is above its limit;
 // ErrUnreachable, ErrTimeout. Java: resumeCheckHalfMessage.
 func (a *Admin) ResumeTransaction(ctx context.Context, discarded *MessageExt) error {
 	return a.withTimeout(ctx, "resume transaction", func(ctx context.Context) error {
-		if discarded == nil || discarded.Queue.Topic != message.DiscardedTransactionTopic {
+		if !isDiscarded(discarded) {
 			return fmt.Errorf("%w: ResumeTransaction needs a message of topic %s", ErrInvalidConfig, message.DiscardedTransactionTopic)
 		}
 		return a.impl.ResumeTransaction(ctx, discarded)
 	})
+}
+
+func isDiscarded(m *MessageExt) bool {
+	const topic = message.DiscardedTransactionTopic
+	return m != nil && (m.Queue.Topic == topic || m.Property(message.PropRetryTopic) == topic)
 }

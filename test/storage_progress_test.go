@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -288,5 +289,65 @@ func TestOneCallResendsTheDeadLettersOfAFullBroker(t *testing.T) {
 		resent, err := r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)
 		require.NoError(t, err)
 		assert.Len(t, resent, r.sent)
+	})
+}
+
+// It needs the space of the last log file too.
+func TestADrainedBrokerTakesItsLargestMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, keeping(0))
+		for range 3 {
+			require.NoError(t, r.send(450<<10))
+			time.Sleep(time.Second)
+		}
+		requireWithin(t, time.Minute, "the message is refused", func() error { return r.send(780 << 10) })
+	})
+}
+
+func TestAConsumerResumesTheDiscardedTransactionsOfAFullBroker(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
+		var decides atomic.Bool
+		decide := func(context.Context) (pocketmq.TransactionState, error) {
+			if decides.Load() {
+				return pocketmq.TransactionCommit, nil
+			}
+			return pocketmq.TransactionUnknown, nil
+		}
+		p := producer(t, r.c, pocketmq.ProducerConfig{Group: "shop", CompressOver: -1,
+			CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+				return decide(ctx)
+			}})
+		for range 3 {
+			for range 10 {
+				if _, err := p.SendInTransaction(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 120<<10)}, decide); err == nil {
+					r.sent++
+				}
+			}
+			time.Sleep(200 * time.Second)
+		}
+		require.ErrorContains(t, r.send(120<<10), "discarded transactions")
+
+		decides.Store(true)
+		var handled atomic.Int64
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"),
+			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+				assert.Zero(t, m.ReconsumeTimes)
+				assert.NotContains(t, fmt.Sprint(m.Properties), errTrial.Error())
+				assert.Empty(t, m.Property(message.PropRetryTopic)+m.Property(message.PropTimerOutMs))
+				handled.Add(1)
+				return nil
+			})})
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic), MaxReconsume: 1000,
+			Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+				if m.ReconsumeTimes == 0 {
+					return pocketmq.RetryIn(errTrial, time.Second)
+				}
+				return pocketmq.RetryIn(r.c.Admin().ResumeTransaction(ctx, m), 30*time.Second)
+			})})
+		for began := time.Now(); handled.Load() < int64(r.sent); time.Sleep(time.Minute) {
+			require.Less(t, time.Since(began), time.Hour, "%d of %d are handled", handled.Load(), r.sent)
+		}
+		r.requireConsumed(&handled)
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // discard closes a transaction with a copy in message.DiscardedTransactionTopic.
@@ -63,7 +64,8 @@ func (s *Service) resume(ctx context.Context, _ *node.Session, q *protocol.Resum
 	if err := batch.Add(&rec); err != nil {
 		return nil, err
 	}
-	if _, err := s.Log.Replica.Append(ctx, batch, replication.Options{Wait: replication.NoWait}); err != nil {
+	opts := replication.Options{Wait: replication.NoWait, Purpose: store.ForReplacement} // its consumer finishes the discarded one next
+	if _, err := s.Log.Replica.Append(ctx, batch, opts); err != nil {
 		return nil, err
 	}
 	if err := s.Log.Replica.AwaitDurable(ctx); err != nil {
@@ -83,14 +85,15 @@ func (s *Service) preparedAgain(id string) (rec message.Record, _ error) {
 		return rec, err
 	}
 	v := message.View(raw)
-	if string(v.Topic()) != message.DiscardedTransactionTopic || v.StoreHost() != host {
+	discarded, ok := statemark.DiscardedOf(v)
+	if !ok || v.StoreHost() != host {
 		return rec, protocol.Errorf(protocol.SystemError, "message %s is not a discarded transaction of %s: use the offset message ID of a message in topic %s",
 			id, s.Log.Env.Name, message.DiscardedTransactionTopic)
 	}
-	queue, _ := strconv.Atoi(string(property(v, message.PropRealQueueID))) // discard wrote it
 	rec = statemark.Transaction.Copy(v, message.FlagTransactionPrepared)
-	rec.Topic, rec.QueueID = string(property(v, message.PropRealTopic)), int32(queue)
-	rec.StoreHost, rec.PreparedTransactionOffset, rec.Properties = s.Log.Addr, 0, string(withoutDiscardProperties(rec.Properties))
+	rec.Topic, rec.QueueID = discarded.Topic, int32(discarded.QueueID)
+	rec.ReconsumeTimes = 0
+	rec.StoreHost, rec.PreparedTransactionOffset, rec.Properties = s.Log.Addr, 0, string(withoutDiscardProperties(discarded.Properties))
 	s.Log.Meta.Mark.Inherit(&rec, v)
 	_, err = s.Log.Meta.Topic(rec.Topic)
 	return rec, err

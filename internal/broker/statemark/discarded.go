@@ -1,0 +1,50 @@
+package statemark
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// propDiscardedFrom is "queue:topic" in a retry or dead letter of a discarded transaction, because
+// a delay replaces REAL_TOPIC. It precedes the properties that retries add. It is part of the storage format.
+const propDiscardedFrom = "DISCARDED_FROM"
+
+// Discarded is the destination of a discarded transaction, and its properties without those of retries.
+type Discarded struct {
+	Topic      string
+	QueueID    int
+	Properties string
+}
+
+// DiscardedOf reports whether v is a discarded transaction, or a retry or dead letter of one.
+func DiscardedOf(v message.View) (d Discarded, ok bool) {
+	var queue string
+	d.Properties = string(v.Properties())
+	topic := string(v.Topic())
+	if topic == message.DiscardedTransactionTopic {
+		d.Topic, _ = message.Property(d.Properties, message.PropRealTopic)
+		queue, _ = message.Property(d.Properties, message.PropRealQueueID)
+	} else {
+		first, _ := message.Property(d.Properties, message.PropRetryTopic)
+		from, marked := message.Property(d.Properties, propDiscardedFrom)
+		if !marked || first != message.DiscardedTransactionTopic || !message.HoldsCopies(topic) {
+			return Discarded{}, false
+		}
+		queue, d.Topic, _ = strings.Cut(from, ":")
+		d.Properties, _, _ = strings.Cut(d.Properties, string(message.AppendProperty(nil, propDiscardedFrom, from)))
+	}
+	d.QueueID, _ = strconv.Atoi(queue) // the broker wrote it
+	return d, true
+}
+
+// AppendDiscarded adds what DiscardedOf needs to the properties of a copy of v.
+func AppendDiscarded(props []byte, v message.View) []byte {
+	if string(v.Topic()) != message.DiscardedTransactionTopic {
+		return props
+	}
+	d, _ := DiscardedOf(v)
+	props = message.AppendWithout(nil, string(props), propDiscardedFrom) // a producer may have set it
+	return message.AppendProperty(props, propDiscardedFrom, strconv.Itoa(d.QueueID)+":"+d.Topic)
+}
