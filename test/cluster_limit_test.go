@@ -78,6 +78,8 @@ func TestAFullBrokerReportsItsSpaceAndItsReason(t *testing.T) {
 			time.Sleep(time.Second)
 			_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 32<<10)})
 		}
+		synctest.Wait() // a refusal starts a measurement, which may change the figures
+		_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 32<<10)})
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 
 		full, reason := b.Metrics().Store, b.Status().Reason
