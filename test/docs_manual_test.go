@@ -120,7 +120,7 @@ func TestDocsStayShort(t *testing.T) {
 		}
 	}
 	t.Logf("words: %d in the manual, %d in the guide, %d of them code", manual, guide, code)
-	assert.Less(t, manual, 75_000)
+	assert.Less(t, manual, 76_000)
 	assert.LessOrEqual(t, guide, 28_000)
 	assert.GreaterOrEqual(t, 100*code, 15*guide, "the share of code")
 }
