@@ -160,7 +160,8 @@ func (rt *retention) limitByCompacted(r *removal) (int64, error) {
 	if rt.cfg.CompactionDue != nil {
 		rt.cfg.CompactionDue(r.deletion())
 	}
-	if r.why == DeletedForSpace {
+	appendsWait := rt.guard.ledger.state().plan.least > 0
+	if r.why == DeletedForSpace || appendsWait {
 		rt.noteBlocked(r, pin)
 	}
 	return pin, nil

@@ -393,6 +393,7 @@ func (h *fullHistory) sendLargest() {
 	if !h.within(deadline, isDecided) {
 		h.t.Fatalf("sends are refused for %d bytes, %v after all was finished", m.size, refillTime)
 	}
+	time.Sleep(time.Millisecond) // a later lite backlog keeps its parent's messages from its first millisecond on
 	h.drain()
 }
 

@@ -98,6 +98,7 @@ func TestDeletedValuesYieldToALargeMessage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cfg := keeping(0)
 		cfg.CompactedTopics = map[string]int{"KV": 1}
+		cfg.Groups[0].Config.RetentionBytes = smallLimit / 4 // so the files are wanted for their size
 		r := newLimitRig(t, cfg)
 		value := make([]byte, 100_000)
 		_, _ = rand.Read(value) // it must not compress
