@@ -51,7 +51,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		if p == ForMessage {
 			k.bytes += int64(max(r.keys-2, 0)) * keyBytes
 		}
-		if p > ForOutcome {
+		if p > ForReplacement {
 			continue
 		}
 		waits := r.state && r.silent || b.topic == message.ScheduleTopic

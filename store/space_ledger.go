@@ -149,12 +149,13 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 		if free >= floor {
 			continue
 		}
+		neverFits := l.isOversized(lim, k)
+		exceedsMargin := p == ForMessage && k.bytes > lim.unit()/4 || k.later > lim.unit()/4
+		if exceedsMargin && !neverFits {
+			l.mu.refusal = refusal{extra: l.messageFloor(lim, unseen, k) - lim.reserved(state.load) - unseen.later, at: nowMillis()}
+		}
 		if p != ForMessage {
 			return l.refusalOf(lim, free, lim.needed(state.load), state.used)
-		}
-		neverFits := l.isOversized(lim, k)
-		if !neverFits && k.bytes > lim.unit()/4 {
-			l.mu.refusal = refusal{extra: floor - lim.reserved(state.load) - unseen.later, at: nowMillis()}
 		}
 		isDrained := l.log.Size()+unseen.bytes < 2*lim.unit() // its other files exceed those of a new directory
 		full := l.refusalOf(lim, free, floor, state.used)

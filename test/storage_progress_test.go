@@ -351,3 +351,28 @@ func TestAConsumerResumesTheDiscardedTransactionsOfAFullBroker(t *testing.T) {
 		r.requireConsumed(&handled)
 	})
 }
+
+func TestAResumedTransactionIsAdmittedWithItsLightQueues(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
+		undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
+		p := producer(t, r.c, pocketmq.ProducerConfig{Group: "shop", CompressOver: -1,
+			CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+				return undecided(ctx)
+			}})
+		m := &pocketmq.Message{Topic: "T", Body: make([]byte, 60<<10)}
+		for _, name := range numbers(20) {
+			m.LightQueues = append(m.LightQueues, "%LMQ%"+name)
+		}
+		sent, err := p.SendInTransaction(t.Context(), m, undecided)
+		require.NoError(t, err)
+		time.Sleep(200 * time.Second)
+		discarded, err := r.c.Admin().MessageByUniqueKey(t.Context(), message.DiscardedTransactionTopic, sent.MsgID)
+		require.NoError(t, err)
+		_ = r.fill(30 << 10)
+		require.ErrorIs(t, r.c.Admin().ResumeTransaction(t.Context(), discarded), pocketmq.ErrDiskFull)
+
+		r.consume(pocketmq.ConsumerConfig{}, 0)
+		requireWithin(t, time.Minute, "it is refused", func() error { return r.c.Admin().ResumeTransaction(t.Context(), discarded) })
+	})
+}
