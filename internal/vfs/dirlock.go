@@ -78,13 +78,8 @@ func (l *DirLock) Claim() error {
 
 // readID opens the path again, because the file may have been replaced. An error shows no other owner.
 func (l *DirLock) readID() (id ownerID, found bool) {
-	f, err := os.Open(l.file.Name())
-	if err != nil {
-		return id, false
-	}
-	defer f.Close()
-	_, err = f.ReadAt(id[:], 0)
-	return id, err == nil
+	found = readStart(l.file.Name(), id[:])
+	return id, found
 }
 
 // Unlock releases the lock. A nil DirLock holds none.
