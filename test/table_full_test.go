@@ -113,3 +113,20 @@ func TestDeletedValuesYieldToALargeMessage(t *testing.T) {
 		requireWithin(t, time.Minute, "the message is refused", func() error { return r.send(700_000) })
 	})
 }
+
+func TestAFullTableNamesTheGroupThatKeepsItsOldValues(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := keeping(0)
+		cfg.CompactedTopics, cfg.Subscriptions = map[string]int{"KV": 1}, map[string][]string{"audit": {"KV"}}
+		r := newLimitRig(t, cfg)
+		value := make([]byte, 100_000)
+		_, _ = rand.Read(value) // it must not compress
+		var err error
+		for err == nil {
+			err = r.putSoon(0, value)
+		}
+		require.ErrorContains(t, err, "consumer group audit")
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "audit", "KV"))
+		require.NoError(t, r.putSoon(0, value))
+	})
+}

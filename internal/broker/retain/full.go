@@ -177,10 +177,24 @@ func (p *Policy) queueHolders() (list []holder) {
 		length := func(q store.QueueID) int64 { return st.MaxOffset(q.Topic, q.ID) - st.MinOffset(q.Topic, q.ID) }
 		longest := slices.MaxFunc(compacted, func(a, b store.QueueID) int { return cmp.Compare(length(a), length(b)) })
 		recent, _ := st.UncompactedBytes(st.Positions().Dispatched, maxCountedBytes) // after an error the others suffice
-		if bytes := st.CompactedBytes() + recent; bytes > 0 {
+		if bytes := st.CompactedBytes() + recent - p.heldBytes(compacted); bytes > 0 {
 			what := fmt.Sprintf("compacted topics such as %s keep their latest values, and deleted keys for BrokerConfig.TombstoneRetention", longest.Topic)
 			list = append(list, holder{what, "delete keys (Table.Delete), or the topic (Admin.DeleteTopic)", bytes})
 		}
 	}
 	return list
+}
+
+// heldBytes estimates what subscriptions keep of some queues. Deleting keys would not free that.
+func (p *Policy) heldBytes(queues []store.QueueID) (bytes int64) {
+	rules := p.Rules()
+	for _, q := range queues {
+		rule := rules[q]
+		if rule.Hold {
+			st := p.Storage.Store()
+			from := max(rule.From, st.MinOffset(q.Topic, q.ID))
+			bytes += max(st.MaxOffset(q.Topic, q.ID)-from, 0) * p.meanSize(q, from)
+		}
+	}
+	return bytes
 }
