@@ -72,6 +72,7 @@ type diskGuard struct {
 	tight               atomic.Bool  // a limit was near the space that it needs
 	measuredAt          atomic.Int64 // Unix milliseconds
 	near                atomic.Bool  // a limit was near enough for a survey
+	earlier             atomic.Int32 // see earlierCounted
 	// awaited is closed after the next measurement that begins; nil while no caller waits.
 	awaited atomic.Pointer[chan struct{}]
 
@@ -164,6 +165,9 @@ func (g *diskGuard) beginMeasurement() *diskProbe {
 // measureFirst measures the free space during Open.
 func (g *diskGuard) measureFirst() {
 	g.min.Store(g.cfg.MinFreeBytes)
+	if g.cfg.keeps() && g.log.Written() >= g.log.First() {
+		g.earlier.Store(earlierUnknown)
+	}
 	g.measure()
 	if g.awaitProbe(openTimeout) {
 		g.measure()
@@ -221,6 +225,7 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 // otherwise waits for at most Config.FlushTimeout. Errors: [ErrClosed] and that of ctx.
 func (s *Store) Measure(ctx context.Context) error {
 	g := &s.guard
+	g.earlier.CompareAndSwap(earlierUnknown, earlierCountable)
 	if !g.near.Load() || s.health.readOnly != nil {
 		return nil
 	}

@@ -37,6 +37,7 @@ type cost struct {
 	bytes   int64 // when it is written
 	later   int64 // in addition, while it is kept
 	largest int64 // of its records; 0 if they are not kept
+	fanOut  int64 // the most light queues that one of them has or will enter
 }
 
 // costOf returns the cost of a batch. The later cost of a delivery was admitted with its message.
@@ -51,6 +52,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		if p == ForMessage {
 			k.bytes += int64(max(r.keys-2, 0)) * keyBytes
 		}
+		k.fanOut = max(k.fanOut, int64(r.light))
 		if p > ForReplacement {
 			continue
 		}
@@ -58,6 +60,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		switch record := message.View(b.buf[r.at : r.at+r.size]); {
 		case waits:
 			k.later += waitingBytes + c.waitingCost(record)
+			k.fanOut = max(k.fanOut, fanOutOf(record))
 		case !c.keeps():
 			continue
 		case r.light > 0:
@@ -121,6 +124,14 @@ func lightQueuesOf(record message.View) []byte {
 	}
 	names, _ := message.PropertyBytes(record.Properties(), message.PropInnerMultiDispatch)
 	return names
+}
+
+func fanOutOf(record message.View) int64 {
+	names := lightQueuesOf(record)
+	if len(names) == 0 {
+		return 0
+	}
+	return int64(bytes.Count(names, []byte{','})) + 1
 }
 
 // destinationOf returns the topic in which a message is delivered.

@@ -14,9 +14,24 @@ import (
 // maxLargestRecord is the size up to which isFar allows for large records.
 const maxLargestRecord = 64 << 20
 
+// unknownFanOut is how many light queues isFar assumes for the records of an earlier run. A survey
+// thus counts them before the log takes about a hundredth of the space.
+const unknownFanOut = 64
+
+// Values of diskGuard.earlier: what is known about the kept records of earlier runs.
+const (
+	earlierCounted   int32 = iota // or there are none
+	earlierUnknown                // until Store.Measure
+	earlierCountable              // the next survey counts them
+)
+
 // apply completes a state that has only its limits, and publishes it.
 func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	d := g.ledger.demands(0)
+	earlier := g.earlier.Load()
+	if earlier != earlierCounted {
+		d.fanOut = max(d.fanOut, unknownFanOut)
+	}
 	near := slices.ContainsFunc(state.limits, func(l limit) bool { return !g.isFar(l, d) })
 	g.near.Store(near)
 	var s *survey
@@ -31,6 +46,9 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	isSettled := !hasDeleted && g.nextPosition()-1 <= probe.dispatched
 	if s != nil {
 		d = g.ledger.demands(s.fanOut)
+		if earlier == earlierCountable {
+			g.earlier.Store(earlierCounted)
+		}
 		awaitsKeys := s.unreadKeys && g.cfg.CarryDue != nil
 		g.plan(state, s, d, isSettled && !awaitsKeys)
 	} else {

@@ -93,7 +93,7 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	}
 	last := &l.mu.unseen[len(l.mu.unseen)-1]
 	last.add(admitted{cost: k, largestBatch: k.keptBytes(), end: end})
-	l.mu.fanOut = max(l.mu.fanOut, int64(len(b.light)/len(b.records)))
+	l.mu.fanOut = max(l.mu.fanOut, k.fanOut)
 	if p == ForCleaning {
 		l.mu.step.wrote(k.bytes)
 	}
@@ -157,7 +157,8 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 		if p != ForMessage {
 			return l.refusalOf(lim, free, lim.needed(state.load), state.used)
 		}
-		isDrained := l.log.Size()+unseen.bytes < 2*lim.unit() // its other files exceed those of a new directory
+		reclaimable := l.log.Size() + unseen.bytes + unseen.later + state.load.debt + state.load.consumed
+		isDrained := reclaimable < 2*lim.unit() // its other files exceed those of a new directory
 		full := l.refusalOf(lim, free, floor, state.used)
 		full.Oversized = neverFits || isDrained && k.isLarge(lim)
 		return full

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"errors"
 	"slices"
 	"sync"
@@ -97,6 +96,7 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 			return nil, err
 		}
 	}
+	c.noteFanOut()
 	c.addPins(pins)
 	c.addUndispatched()
 	c.addCheckpoint()
@@ -105,6 +105,16 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 	}
 	sv.mu.runs[why] = c.next
 	return c.survey, nil
+}
+
+// noteFanOut derives the light queues per record from the copies of each file.
+func (c *counting) noteFanOut() {
+	if c.queues.Light() == 0 {
+		return
+	}
+	for i, f := range c.files {
+		c.fanOut = max(c.fanOut, c.loads[i].copies.entries/max(f.Bytes(), 1))
+	}
 }
 
 // addCheckpoint adds the growth of the checkpoint, and the file that replaces it.
@@ -328,7 +338,7 @@ func (c *counting) readWaiting(position int64) waitingRecord {
 	return waitingRecord{
 		size:      int64(len(record)),
 		later:     c.cfg.waitingCost(record),
-		fanOut:    int64(bytes.Count(lightQueuesOf(record), []byte{','})) + 1,
+		fanOut:    fanOutOf(record),
 		isOutcome: isOutcomeTopic(destinationOf(record)),
 	}
 }
@@ -354,7 +364,7 @@ type survey struct {
 	largest  int64      // of the live records
 	outcomes int64      // see load
 	waiting  bool       // see load
-	fanOut   int64      // the most light queues of a pinned record
+	fanOut   int64      // about the most light queues of a live record
 
 	compacted  bool // it has counted compacted queues for space
 	unreadKeys bool // some of their records may supersede others

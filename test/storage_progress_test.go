@@ -376,3 +376,34 @@ func TestAResumedTransactionIsAdmittedWithItsLightQueues(t *testing.T) {
 		requireWithin(t, time.Minute, "it is refused", func() error { return r.c.Admin().ResumeTransaction(t.Context(), discarded) })
 	})
 }
+
+// The log stays so small that only its light queues bring the limit near.
+func TestManyLightQueuesCountInASmallLog(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{0, time.Hour} {
+		for _, restarts := range []bool{false, true} {
+			t.Run(fmt.Sprintf("delay %v, restarts %v", delay, restarts), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{})})
+					p := producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
+					m := &pocketmq.Message{Topic: "T", Body: make([]byte, 20<<10), Delay: delay}
+					for _, name := range numbers(20) {
+						m.LightQueues = append(m.LightQueues, "%LMQ%"+name)
+					}
+					var err error
+					for sent := 0; err == nil; sent++ {
+						require.Less(t, sent*20*len(m.Body), smallLimit)
+						if restarts {
+							require.NoError(t, r.c.Master("broker-a").Close())
+							require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+						}
+						_, err = p.Send(t.Context(), m)
+						time.Sleep(11 * time.Second)
+					}
+					require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+					assert.NotContains(t, err.Error(), "also when it is empty")
+				})
+			})
+		}
+	}
+}
