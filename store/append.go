@@ -138,8 +138,7 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 	}
 	if err := a.admitLocked(b, opt); err != nil {
 		a.mu.Unlock()
-		// The ledger overestimates the appends since the last measurement.
-		mayFit := opt.purpose() == ForMessage && !b.remeasured && a.guard.ledger.hasUnseen()
+		mayFit := opt.purpose() == ForMessage && !b.remeasured && a.guard.ledger.overestimates()
 		if mayFit && a.guard.awaitMeasurement(ctx, remeasureTimeout) == nil {
 			b.remeasured = true
 			return a.appendBatch(ctx, b, wait, opt)

@@ -14,7 +14,7 @@ import (
 // maxLargestRecord is the size up to which isFar allows for large records.
 const maxLargestRecord = 64 << 20
 
-// unknownFanOut is how many light queues isFar assumes for the records of an earlier run. A survey
+// unknownFanOut is how many light queues worstLoad assumes for the records of an earlier run. A survey
 // thus counts them before the log takes about a hundredth of the space.
 const unknownFanOut = 64
 
@@ -32,7 +32,11 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	if earlier != earlierCounted {
 		d.fanOut = max(d.fanOut, unknownFanOut)
 	}
-	near := slices.ContainsFunc(state.limits, func(l limit) bool { return !g.isFar(l, d) })
+	worst := g.worstLoad(d)
+	near := slices.ContainsFunc(state.limits, func(l limit) bool { return !l.isFar(worst, d) })
+	if !near {
+		state.uncountedDebt = worst.debt
+	}
 	g.near.Store(near)
 	var s *survey
 	if near && g.count != nil {
@@ -65,14 +69,19 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	}
 }
 
-// isFar reports whether a limit has the wanted space even if the whole log is live, which saves the survey.
-func (g *diskGuard) isFar(l limit, d demands) bool {
+// worstLoad returns the load if the whole log is live.
+func (g *diskGuard) worstLoad(d demands) load {
 	size, records := g.log.Size(), g.log.Written()-g.log.First()+1
 	largest := min(size, maxLargestRecord)
 	worst := load{live: size, debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), step: largest, largest: largest}
 	if g.queues.Light() > 0 || d.fanOut > 0 {
 		worst.debt += max(d.fanOut, 1) * (size + size/4 + 2*worst.debt)
 	}
+	return worst
+}
+
+// isFar reports whether a limit has the wanted space even under the worst load, which saves the survey.
+func (l limit) isFar(worst load, d demands) bool {
 	return l.free >= max(l.wanted+worst.debt, l.needed(worst)+d.refused+l.min/4)
 }
 

@@ -33,6 +33,8 @@ type spaceState struct {
 	used   int64 // the size of the directory, with Config.MaxBytes
 	usable int64 // see diskGuard.usableBytes
 	plan   cleaningPlan
+	// uncountedDebt is the most that load lacks because no survey was needed.
+	uncountedDebt int64
 }
 
 // cleaningPlan is what the cleaner should do for space.
@@ -122,10 +124,11 @@ func (l *ledger) unseenLocked() (sum admitted) {
 	return sum
 }
 
-func (l *ledger) hasUnseen() bool {
+// overestimates reports whether a measurement may find room for a refused message.
+func (l *ledger) overestimates() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.unseenLocked().end > 0
+	return l.unseenLocked().end > 0 || l.stateLocked().uncountedDebt > 0
 }
 
 func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
@@ -157,7 +160,7 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 		if p != ForMessage {
 			return l.refusalOf(lim, free, lim.needed(state.load), state.used)
 		}
-		reclaimable := l.log.Size() + unseen.bytes + unseen.later + state.load.debt + state.load.consumed
+		reclaimable := l.log.Size() + unseen.bytes + unseen.later + state.load.debt + state.load.consumed + state.uncountedDebt
 		isDrained := reclaimable < 2*lim.unit() // its other files exceed those of a new directory
 		full := l.refusalOf(lim, free, floor, state.used)
 		full.Oversized = neverFits || isDrained && k.isLarge(lim)
@@ -203,7 +206,7 @@ func (l *ledger) messageFloor(lim limit, unseen admitted, k cost) int64 {
 		ld.step = max(ld.step, l.cfg.stepBytes(ld.live+unseen.bytes-k.bytes, unseen.largestBatch))
 		ld.live += unseen.bytes
 		ld.waiting = ld.waiting || !lim.keeps // it keeps no other records
-		ld.debt += unseen.later
+		ld.debt += unseen.later + l.mu.state.uncountedDebt
 		ld.largest = max(ld.largest, unseen.largest)
 	}
 	return k.bytes + max(lim.reserved(ld), lim.min-lim.min/4)
