@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
@@ -112,6 +113,19 @@ func (b *Broker) lagSources() []progress.Source {
 		}
 	}
 	return sources
+}
+
+// knowsSibling reports whether lagSources has the subscriptions of a broker group of this Cluster. After
+// a restore, the first members to start may be empty.
+func (b *Broker) knowsSibling(group string) bool {
+	if b.cfg.Siblings == nil {
+		return false
+	}
+	members := slices.DeleteFunc(b.cfg.Siblings(), func(other *Broker) bool { return other.env.Name != group })
+	if master := mastersOf(members)[group]; master != nil {
+		return master.replica.AwaitsTables(metadata.GroupTable) == nil
+	}
+	return len(members) > 0 && len(members) >= members[0].cfg.Replication.GroupSize
 }
 
 // currentSources is lagSources and the unconfigured groups, without the subscriptions that a broker group has yet to change.

@@ -245,7 +245,7 @@ func (b *Broker) wireFeatures() {
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
 		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog,
 		AwaitsTables: func(needs node.Traits) error { return b.replica.AwaitsTables(metadata.NeededBy(needs)) },
-		Heard:        func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
+		Heard:        func(group string) bool { return b.knowsSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
 		Role:        func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
 		Provisional: b.meta.Topics.Provisional, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit,
 	})
