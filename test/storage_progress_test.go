@@ -387,18 +387,18 @@ func TestManyLightQueuesCountInASmallLog(t *testing.T) {
 					r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{})})
 					p := producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
 					m := &pocketmq.Message{Topic: "T", Body: make([]byte, 20<<10), Delay: delay}
-					for _, name := range numbers(20) {
+					for _, name := range numbers(40) {
 						m.LightQueues = append(m.LightQueues, "%LMQ%"+name)
 					}
 					var err error
 					for sent := 0; err == nil; sent++ {
-						require.Less(t, sent*20*len(m.Body), smallLimit)
+						require.Less(t, sent*40*len(m.Body), smallLimit*5/6)
 						if restarts {
 							require.NoError(t, r.c.Master("broker-a").Close())
 							require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
 						}
 						_, err = p.Send(t.Context(), m)
-						time.Sleep(11 * time.Second)
+						time.Sleep(time.Second)
 					}
 					require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 					assert.NotContains(t, err.Error(), "also when it is empty")
@@ -406,4 +406,53 @@ func TestManyLightQueuesCountInASmallLog(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestAPopRetryKeepsOnlyItselfBeyondAMaximumAge(t *testing.T) {
+	t.Parallel()
+	for name, cfg := range map[string]pocketmq.ConsumerConfig{"POP": {Pop: true}, "orderly": {Pop: true, Orderly: true}, "lite": {LiteTopics: true}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+					TopicMaxAge: map[string]time.Duration{"T": 20 * time.Second}})
+				if cfg.LiteTopics {
+					r.names = 2
+				}
+				var attempts atomic.Int64
+				cfg.Group, cfg.Subscriptions = "G", all("T")
+				cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+					if len(m.Body) == 20_000 && attempts.Add(1) == 1 {
+						return pocketmq.RetryIn(errTrial, 5*time.Minute)
+					}
+					return nil
+				})
+				consumer(t, r.c, cfg)
+				require.NoError(t, r.send(20_000))
+				for range 80 {
+					time.Sleep(3 * time.Second)
+					require.NoError(t, r.send(100_000))
+				}
+				time.Sleep(2 * time.Minute)
+				assert.EqualValues(t, 2, attempts.Load())
+				require.NoError(t, r.send(20_000))
+				require.NoError(t, r.send(20_000))
+				time.Sleep(10 * time.Second)
+				assert.EqualValues(t, 4, attempts.Load(), "the consumer passes the gap")
+			})
+		})
+	}
+}
+
+func TestAFullEventLogNamesItsPoppedMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+			TopicMaxAge: map[string]time.Duration{"T": 20 * time.Second}})
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true,
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Hour) })})
+		_ = r.fill(100_000)
+		time.Sleep(time.Minute)
+		require.ErrorContains(t, r.send(200_000), fmt.Sprintf("%d popped messages of topic T for consumer group G", r.sent))
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
+		requireWithin(t, time.Minute, "sends are refused", func() error { return r.send(200_000) })
+	})
 }

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"bytes"
+
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -52,6 +54,10 @@ func (b *Broker) extrapolate(kind retain.Pending, positions []int64, total int64
 			topic, _ = message.PropertyBytes(v.Properties(), message.PropRealTopic)
 		}
 		kind.Topic, kind.Bytes = string(topic), int64(len(record))
+		names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+		if len(names) > 0 && !message.HoldsCopies(kind.Topic) { // each light queue reserves a copy
+			kind.Bytes *= 2 + int64(bytes.Count(names, []byte{','}))
+		}
 		list = append(list, kind)
 		if budget -= len(record); budget <= 0 {
 			break

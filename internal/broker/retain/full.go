@@ -64,7 +64,7 @@ func (p *Policy) WhyFull() string {
 	}
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
-	if all := slices.Concat(p.backlogHolders(), p.pendingHolders(), p.queueHolders()); len(all) > 0 {
+	if all := slices.Concat(p.backlogHolders(), p.poppedHolders(), p.pendingHolders(), p.queueHolders()); len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
 		letters := slices.DeleteFunc(all, func(h holder) bool { return h.remedy != deadLetterRemedy })
@@ -117,6 +117,25 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64) holder {
 		remedy = deadLetterRemedy
 	}
 	return holder{keeps + " " + what, remedy, bytes}
+}
+
+// poppedHolders returns the popped messages of event logs, which stay beyond their maximum age.
+func (p *Policy) poppedHolders() (list []holder) {
+	messages, bytes := make(map[Backlog]int64), make(map[Backlog]int64)
+	for k, from := range p.Pops.InUse() {
+		if p.Meta.MaxAge(k.Topic) == 0 {
+			continue
+		}
+		b := Backlog{Group: k.Group, Topic: lite.Topic(k.Topic).Owner()}
+		unfinished, _ := p.Popped(k.Group, k.Topic, k.Queue, from)
+		messages[b] += unfinished
+		bytes[b] += unfinished * p.meanSize(store.QueueID{Topic: k.Topic, ID: k.Queue}, from)
+	}
+	for b, n := range messages {
+		what := fmt.Sprintf("the broker holds %d popped messages of topic %s for consumer group %s", n, b.Topic, b.Group)
+		list = append(list, holder{what, "finish their retries, or skip them (Admin.SkipBacklog)", bytes[b]})
+	}
+	return list
 }
 
 // meanSize estimates the bytes of a queue's records from an offset on.

@@ -68,6 +68,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		rule := rules[q]
 		if hold.Within != nil {
 			hold.From = max(hold.From, hold.Within[0].Min)
+			hold.SparseTo = max(hold.SparseTo, hold.From) // so that it does not fill the gaps of another hold
 		}
 		if rule.Hold {
 			hold = mergeHolds(hold, rule)
@@ -85,7 +86,8 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	for k, from := range p.Pops.InUse() {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
-		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, max(from, committed), nil)
+		from = max(from, committed)
+		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from, p.poppedRange(k, from))
 	}
 	var expired []reader
 	if p.Meta.KeepsUnconsumed() {
@@ -110,6 +112,15 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 	}
 	return rules
+}
+
+// poppedRange returns the offsets that popped messages may keep beyond their topic's maximum age, or nil for all.
+func (p *Policy) poppedRange(k pop.Key, from int64) ranges {
+	if p.Meta.MaxAge(k.Topic) == 0 {
+		return nil
+	}
+	end, _ := p.Pops.Sparse(k, from)
+	return rangeFrom(from).clip(from, end)
 }
 
 // mergeHolds returns a hold of everything that either one holds.
