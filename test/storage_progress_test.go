@@ -456,3 +456,18 @@ func TestAFullEventLogNamesItsPoppedMessages(t *testing.T) {
 		requireWithin(t, time.Minute, "sends are refused", func() error { return r.send(200_000) })
 	})
 }
+
+func TestAnOverduePopRetryOutlastsAMaximumAge(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+			TopicMaxAge: map[string]time.Duration{"T": 20 * time.Second}})
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true,
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Minute) })})
+		require.NoError(t, r.send(100_000))
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		time.Sleep(10 * time.Minute)
+		_, handled := r.consume(pocketmq.ConsumerConfig{Pop: true}, 0)
+		r.requireConsumed(handled)
+	})
+}

@@ -67,6 +67,9 @@ func (p *Policy) WhyFull() string {
 	if all := slices.Concat(p.backlogHolders(), p.poppedHolders(), p.pendingHolders(), p.queueHolders()); len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
+		if p.isMostlyGarbage(all) {
+			text = "; most of the log awaits its deletion, so try again first" + text
+		}
 		letters := slices.DeleteFunc(all, func(h holder) bool { return h.remedy != deadLetterRemedy })
 		if len(letters) > 0 && h.remedy != deadLetterRemedy && p.replacements.outcomesWait() {
 			text += "; consumers wait for space for their retries and dead letters" + slices.MaxFunc(letters, compareHolders).String()
@@ -74,6 +77,18 @@ func (p *Policy) WhyFull() string {
 	}
 	p.whyFull.Store(&reason{text, time.Now().Add(max(lasts, whyFullRest*time.Since(began)))})
 	return text
+}
+
+// isMostlyGarbage reports whether the holders take less than half of a log that is worth cleaning.
+func (p *Policy) isMostlyGarbage(all []holder) bool {
+	const minLogBytes = 1 << 20
+	var held int64
+	for _, h := range all {
+		held += h.bytes
+	}
+	st := p.Storage.Store()
+	at := st.Positions()
+	return p.Meta.KeepsUnconsumed() && st.BytesBetween(at.Min, at.Written) > max(2*held, minLogBytes)
 }
 
 // backlogHolders returns what KeepUnconsumed spares, by group and topic.
@@ -122,7 +137,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64) holder {
 // poppedHolders returns the popped messages of event logs, which stay beyond their maximum age.
 func (p *Policy) poppedHolders() (list []holder) {
 	messages, bytes := make(map[Backlog]int64), make(map[Backlog]int64)
-	for k, from := range p.Pops.InUse() {
+	for k, from := range p.popped() {
 		if p.Meta.MaxAge(k.Topic) == 0 {
 			continue
 		}

@@ -84,7 +84,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		add(q, rule)
 	}
-	for k, from := range p.Pops.InUse() {
+	for k, from := range p.popped() {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
 		from = max(from, committed)
 		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from, p.poppedRange(k, from))
@@ -112,6 +112,21 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 	}
 	return rules
+}
+
+// popped is pop.State.InUse. A keeping broker also spares the overdue retries of an event log, as it does those of pulls.
+func (p *Policy) popped() map[pop.Key]int64 {
+	first := p.Pops.InUse(false)
+	mayHaveLogs := p.Meta.KeepsUnconsumed() && len(p.Meta.Retentions()) > 0
+	if !mayHaveLogs {
+		return first
+	}
+	for k, from := range p.Pops.InUse(true) {
+		if p.Meta.MaxAge(k.Topic) > 0 {
+			first[k] = from
+		}
+	}
+	return first
 }
 
 // poppedRange returns the offsets that popped messages may keep beyond their topic's maximum age, or nil for all.
