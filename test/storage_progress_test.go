@@ -447,12 +447,14 @@ func TestAFullEventLogNamesItsPoppedMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
 			TopicMaxAge: map[string]time.Duration{"T": 20 * time.Second}})
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true,
-			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Hour) })})
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true,
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Minute) })})
 		_ = r.fill(100_000)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		time.Sleep(5 * time.Minute)
 		require.ErrorContains(t, r.send(200_000), fmt.Sprintf("%d popped messages of topic T for consumer group G", r.sent))
-		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
+		require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), "G", "T"))
 		requireWithin(t, time.Minute, "sends are refused", func() error { return r.send(200_000) })
 	})
 }

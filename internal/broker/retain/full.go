@@ -142,7 +142,8 @@ func (p *Policy) poppedHolders() (list []holder) {
 			continue
 		}
 		b := Backlog{Group: k.Group, Topic: lite.Topic(k.Topic).Owner()}
-		unfinished, _ := p.Popped(k.Group, k.Topic, k.Queue, from)
+		_, offsets := p.Pops.Sparse(k, from)
+		unfinished := max(int64(len(offsets)), 1) // a replay may hide them
 		messages[b] += unfinished
 		bytes[b] += unfinished * p.meanSize(store.QueueID{Topic: k.Topic, ID: k.Queue}, from)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
@@ -114,15 +115,22 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	return rules
 }
 
-// popped is pop.State.InUse. A keeping broker also spares the overdue retries of an event log, as it does those of pulls.
+// popped is pop.State.InUse. A keeping broker also spares the overdue retries of an event log's subscriptions.
 func (p *Policy) popped() map[pop.Key]int64 {
 	first := p.Pops.InUse(false)
 	mayHaveLogs := p.Meta.KeepsUnconsumed() && len(p.Meta.Retentions()) > 0
 	if !mayHaveLogs {
 		return first
 	}
+	subscriptions := make(map[string]groups.Records)
 	for k, from := range p.Pops.InUse(true) {
-		if p.Meta.MaxAge(k.Topic) > 0 {
+		if p.Meta.MaxAge(k.Topic) == 0 {
+			continue
+		}
+		if _, known := subscriptions[k.Group]; !known {
+			subscriptions[k.Group] = p.Subscriptions(p.Scope(k.Group))
+		}
+		if subscriptions[k.Group].Of(lite.Topic(k.Topic).Owner()).State != "" {
 			first[k] = from
 		}
 	}
