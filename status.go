@@ -20,7 +20,7 @@ type ClusterStatus struct {
 
 // UnconfiguredBroker is a broker's directory in ClusterConfig.Dir that belongs to no
 // member of the cluster. To serve its messages, configure the broker group again or call
-// Cluster.AddGroup. Until then retention, queries, resets and backups go on without it.
+// Cluster.AddGroup. Until then retention, queries, resets and backups continue without it.
 type UnconfiguredBroker struct {
 	Group string
 	ID    int64
