@@ -46,7 +46,7 @@ type TopicConfig struct {
 	Compacted bool
 
 	// Priority makes consumers that pop read each broker's queues from the highest ID down.
-	// The property _SYS_MSG_PRIORITY_ of a message selects its queue. An update without it
+	// Message.Priority selects the queue. An update without it
 	// keeps the order. RocketMQ: message.type=PRIORITY.
 	//
 	// Deprecated: set MessageType to MessageTypePriority.
@@ -86,7 +86,7 @@ const (
 	MessageTypeFIFO        MessageType = "FIFO"  // with a message group
 	MessageTypeDelay       MessageType = "DELAY" // with a delivery time
 	MessageTypeTransaction MessageType = "TRANSACTION"
-	MessageTypePriority    MessageType = "PRIORITY" // consumers that pop read the highest queue first
+	MessageTypePriority    MessageType = "PRIORITY" // one queue for each Message.Priority
 	MessageTypeMixed       MessageType = "MIXED"    // normal, FIFO, delay and transaction
 	MessageTypeLite        MessageType = "LITE"     // with a lite topic
 )

@@ -168,7 +168,8 @@ type BrokerConfig struct {
 	// The refusal has code 2017. The broker checks before it stores, so one request, concurrent sends,
 	// timers and transactions can exceed the limit.
 	MaxLightQueues int
-	// ReversePriorities makes pops of a priority topic read priority 0 first (priorityOrderAsc=false).
+	// ReversePriorities makes pops of a priority topic read queue 0 first (priorityOrderAsc=false).
+	// That reverses the priorities of RocketMQ's clients, and with Strict also Message.Priority.
 	ReversePriorities bool
 	// PriorityRetryPercent is the percentage of such pops that read retries before all new messages.
 	// The others read them last; -1 = all do. By default a retry keeps its priority, and is read

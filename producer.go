@@ -259,7 +259,7 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 }
 
 // Send stores m and returns its location. It blocks for at most SendTimeout, or until
-// ctx ends. The queue is chosen by m's ShardingKey, or else round robin.
+// ctx ends. The queue is chosen by m's ShardingKey or Priority, or else round robin.
 //
 // If SendTimeout is unset, a send that finds a broker group with failover without a master
 // gets the time of an election in addition: Timings.LeaseExpire and two Timings.LeaseRenew.
@@ -312,7 +312,7 @@ func (p *Producer) SendSelect(ctx context.Context, m *Message, s QueueSelector) 
 	return sendResult(p.impl.SendSelect(ctx, m, s))
 }
 
-// SendBatch stores messages of one topic in one queue, in order and at consecutive
+// SendBatch stores messages of one topic and priority in one queue, in order and at consecutive
 // offsets. A broker that crashes during the send may keep only a prefix.
 func (p *Producer) SendBatch(ctx context.Context, ms []*Message) (*SendResult, error) {
 	return sendResult(p.impl.SendBatch(ctx, ms))

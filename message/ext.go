@@ -14,7 +14,7 @@ import (
 type Ext struct {
 	// Message is the content. Topic is the original topic, even for a retried message.
 	// Properties holds only user properties and is nil if there are none. Use Property to
-	// read reserved ones. The send options DelayLevel, Delay, DeliverAt, NoWait and
+	// read reserved ones. The send options Priority, DelayLevel, Delay, DeliverAt, NoWait and
 	// LightQueues are zero.
 	Message
 

@@ -36,6 +36,14 @@ type Message struct {
 	// and new messages, but no longer in order.
 	LiteTopic string
 
+	// Priority makes consumers that pop get the message before those with a lower one. The topic needs
+	// the type pocketmq.MessageTypePriority. With n queues it has the priorities 0 to n-1, and a higher
+	// one counts as n-1. It selects the queue, so leave ShardingKey and LiteTopic empty.
+	//
+	// RocketMQ's routes do not show a topic's type. There, messages with 0 go to all queues in turn,
+	// so count from 1.
+	Priority int
+
 	// Properties are user-defined. Names must not be reserved: see IsReserved. Names and
 	// values must be non-empty UTF-8 without the bytes 0x01 and 0x02.
 	Properties map[string]string

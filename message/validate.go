@@ -21,6 +21,7 @@ const maxProblems = 5
 //   - a reserved or empty name, an empty value or key, and a key with a space;
 //   - the control characters 0x01 and 0x02, and invalid UTF-8;
 //   - a negative delay, and more than one kind of delay;
+//   - a negative priority, and one with another choice of queue;
 //   - an invalid or repeated light queue, and an invalid lite topic;
 //   - encoded properties over MaxPropertiesLength bytes, including UNIQ_KEY.
 //
@@ -83,6 +84,12 @@ func (m *Message) Validate() error {
 			add("LiteTopic and ShardingKey differ, and each selects the queue; set one")
 		}
 	}
+	if m.Priority < 0 {
+		add("the priority is %d; the lowest is 0", m.Priority)
+	}
+	if m.Priority > 0 && m.selectsQueue() {
+		add("a priority selects the queue, and so does a sharding key, a lite topic or the property %s; set one", propPriority)
+	}
 	if problem := lightQueuesProblem(m.Topic, m.LightQueues); problem != "" {
 		add("%s", problem)
 	}
@@ -118,6 +125,14 @@ func (m *Message) Validate() error {
 		problems = append(problems[:maxProblems], fmt.Sprintf("and %d more", more))
 	}
 	return fmt.Errorf("%w: %s", ErrIllegalMessage, strings.Join(problems, "; "))
+}
+
+// propPriority makes the broker select the queue. RocketMQ's clients set it.
+const propPriority = "_SYS_MSG_PRIORITY_"
+
+// selectsQueue reports whether anything but Priority decides where m is read.
+func (m *Message) selectsQueue() bool {
+	return m.ShardingKey != "" || m.LiteTopic != "" || m.Properties[lite.Property] != "" || m.Properties[propPriority] != ""
 }
 
 // unfit returns why s cannot be part of a properties text, "" if it can.

@@ -58,6 +58,12 @@ const (
 	SysFlagUnitSubscribed = 2 // units subscribe to the topic
 )
 
+// Bits of QueueData.SysFlag that PocketMQ's brokers add when they register a topic.
+const (
+	SysFlagPriorities        = 1 << 16 // pops read the highest queue first
+	SysFlagReversePriorities = 1 << 17 // they read queue 0 first instead
+)
+
 // GetUnitTopicsRequest requests topics by their unit flags.
 type GetUnitTopicsRequest struct{ Which UnitTopics }
 

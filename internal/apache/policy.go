@@ -75,6 +75,7 @@ type Policy struct {
 
 	// POP of a topic with priorities.
 	ReversePriorities bool // 0 is the highest
+	HidePriorities    bool // routes do not show the type, so producers spread messages without a priority
 	// RetriesFirst is the percentage of pops that read retries first, or -1 if all read them last.
 	// With 0, a retry keeps its priority.
 	RetriesFirst int
@@ -94,7 +95,7 @@ func PolicyOf(strict bool, enabled []string) Policy {
 			MissingFields: Disabled, LargeProperties: Disabled,
 			DropEmptyProperties: true, PlainBatches: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
 			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, AlwaysForceReset: true,
-			FixedQueueType: true, KnownGroupAttributes: true,
+			FixedQueueType: true, KnownGroupAttributes: true, HidePriorities: true,
 			DropOverduePops: true, AcceptInvalidAck: true, EndlessRedelivery: true, NoPrefetch: true, CountUntried: true, RetriesFirst: -1,
 		}, Disabled
 	}

@@ -112,7 +112,7 @@ func (p *Producer) prepareAsync(m *message.Message) (*asyncSend, error) {
 		}
 		s.out, s.born = out, out.req.BornTime
 	}
-	s.stream = stream{m.Topic, orderKey(m)}
+	s.stream = stream{m.Topic, orderKey(m), m.Priority}
 	return s, nil
 }
 

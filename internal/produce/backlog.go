@@ -38,7 +38,7 @@ func (pl *pipeline) backlogOf(broker string) *backlog {
 func (pl *pipeline) assign(s *asyncSend, route *client.Route, now time.Time) message.Queue {
 	s.unassign()
 	var q message.Queue
-	if queues := pl.candidates(route, now); s.out == nil && pl.p.inFlight.Load() >= shareFrom {
+	if queues := pl.candidates(route, s.stream.priority, now); s.out == nil && pl.p.inFlight.Load() >= shareFrom {
 		q = pl.p.stickyQueue(s.stream.topic, queues, len(s.item), now)
 	} else {
 		q = pl.p.nextQueue(s.stream.topic, queues, "")
@@ -57,10 +57,11 @@ func (s *asyncSend) unassign() {
 	}
 }
 
-// candidates returns the queues without the broker groups that are stalled or hold their
+// candidates returns the queues of a priority without the broker groups that are stalled or hold their
 // share of the window, unless that leaves none. So one of them cannot fill the window.
-func (pl *pipeline) candidates(route *client.Route, now time.Time) []message.Queue {
-	queues, copied := route.Publish, false
+func (pl *pipeline) candidates(route *client.Route, priority int, now time.Time) []message.Queue {
+	all := priorityQueues(route, priority)
+	queues, copied := all, false
 	for _, b := range pl.backlogs {
 		if len(route.Brokers) < 2 || b.weight == 0 || b.weight < b.shareOf(pl.p.cfg.MaxInFlightBytes, route) && now.Sub(b.progress) < stalledAfter {
 			continue
@@ -72,7 +73,7 @@ func (pl *pipeline) candidates(route *client.Route, now time.Time) []message.Que
 		queues = slices.DeleteFunc(queues, func(q message.Queue) bool { return q.BrokerName == b.broker })
 	}
 	if len(queues) == 0 {
-		return route.Publish
+		return all
 	}
 	return queues
 }

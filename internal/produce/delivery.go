@@ -63,7 +63,7 @@ func (p *Producer) deliverUntil(ctx context.Context, out *outgoing, until time.T
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("nothing was sent: %w", err)
 	}
-	if key := out.target.key; key != "" && !out.async && !p.pipeline.awaitStream(out.budget, stream{out.req.Topic, key}) {
+	if key := out.target.key; key != "" && !out.async && !p.pipeline.awaitStream(out.budget, stream{topic: out.req.Topic, key: key}) {
 		return nil, p.withCause(ctx, out.budget, "nothing was sent: earlier asynchronous sends with the same sharding key have not ended")
 	}
 	d := delivery{p: p, ctx: ctx, out: out, attempts: 1, pause: client.FirstMasterPause}
@@ -123,12 +123,12 @@ func (d *delivery) choose() (err error) {
 			return nil
 		}
 	}
-	if d.route, err = p.publishRoute(ctx, topic); err != nil {
+	if d.route, err = p.publishRoute(ctx, d.out); err != nil {
 		return err
 	}
 	if q := d.out.target.Queue; q != nil && !slices.Contains(d.route, *q) && !p.masterless(*q) {
 		p.refreshRoute(ctx, topic) // it may have been added since
-		if d.route, err = p.publishRoute(ctx, topic); err != nil {
+		if d.route, err = p.publishRoute(ctx, d.out); err != nil {
 			return err
 		}
 	}
@@ -373,6 +373,12 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 	out.req.QueueID = queue.QueueID
 	if out.timer {
 		if err := p.requireTimers(ctx, addr); err != nil {
+			return nil, err
+		}
+	}
+	if out.target.priority > 0 {
+		err := p.requirePriorities(ctx, addr, queue)
+		if err != nil {
 			return nil, err
 		}
 	}

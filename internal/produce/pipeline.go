@@ -42,7 +42,10 @@ type pipeline struct {
 }
 
 // stream identifies messages that keep their order. Without a key there is no order.
-type stream struct{ topic, key string }
+type stream struct {
+	topic, key string
+	priority   int // 0 with a key
+}
 
 type streamTail struct {
 	lane *lane
@@ -52,8 +55,9 @@ type streamTail struct {
 // laneID has no broker name while the topic has no route. Messages with sharding keys
 // have their own lanes, because only the others may be retried on another broker.
 type laneID struct {
-	queue message.Queue
-	keyed bool
+	queue    message.Queue
+	keyed    bool
+	priority int // two may share a queue on one broker, and not on that of a retry
 }
 
 // lane has a goroutine for as long as it exists.
@@ -106,7 +110,7 @@ func (pl *pipeline) routeOf(topic string) *client.Route {
 
 // place appends s to the lane of the queue that it gets under route, which may be nil.
 func (pl *pipeline) place(s *asyncSend, route *client.Route, now time.Time) *lane {
-	id := laneID{message.Queue{Topic: s.stream.topic}, s.stream.key != ""}
+	id := laneID{message.Queue{Topic: s.stream.topic}, s.stream.key != "", s.stream.priority}
 	switch {
 	case route == nil:
 	case id.keyed:
@@ -214,7 +218,7 @@ func (pl *pipeline) take(l *lane) (b *asyncBatch, failed []*asyncSend) {
 	case l.id.keyed || !l.diverted:
 		b.queue = l.id.queue
 	case len(b.sends) > 0:
-		b.queue = pl.p.nextQueue(l.id.queue.Topic, pl.candidates(route, now), "")
+		b.queue = pl.p.nextQueue(l.id.queue.Topic, pl.candidates(route, b.sends[0].stream.priority, now), "")
 	}
 	b.seal(pl.p.cfg.SendTimeout)
 	return b, failed

@@ -52,6 +52,10 @@ func (p *Producer) prepare(m *message.Message, to Target) (*outgoing, error) {
 	if err := p.checkMessage(m); err != nil {
 		return nil, err
 	}
+	if m.Priority != 0 && to.fixed() {
+		return nil, fmt.Errorf("%w: the message has a priority, which selects its queue; send it without a queue or a selector", protocol.ErrIllegalMessage)
+	}
+	to.priority = m.Priority
 	now := time.Now()
 	out := p.outgoings.Get().(*outgoing)
 	out.target, out.timer = to, m.Delay != 0 || !m.DeliverAt.IsZero()
@@ -162,6 +166,9 @@ func (p *Producer) prepareBatch(ms []*message.Message, buf *[]byte) (*outgoing, 
 		case orderKey(m) != orderKey(ms[0]):
 			return nil, fmt.Errorf("%w: message %d of the batch has sharding key or lite topic %q, but message 0 has %q; a batch goes to one queue",
 				protocol.ErrIllegalMessage, i, orderKey(m), orderKey(ms[0]))
+		case m.Priority != ms[0].Priority:
+			return nil, fmt.Errorf("%w: message %d of the batch has priority %d, but message 0 has %d; a batch goes to one queue",
+				protocol.ErrIllegalMessage, i, m.Priority, ms[0].Priority)
 		case m.NoWait != ms[0].NoWait:
 			return nil, fmt.Errorf("%w: message %d of the batch differs from message 0 in NoWait", protocol.ErrIllegalMessage, i)
 		}
@@ -183,7 +190,7 @@ func (p *Producer) prepareBatch(ms []*message.Message, buf *[]byte) (*outgoing, 
 			protocol.ErrMessageTooLarge, len(body), p.cfg.MaxMessageSize)
 	}
 	out.msgID = out.msgIDs[0]
-	out.target = Target{key: orderKey(ms[0])}
+	out.target = Target{key: orderKey(ms[0]), priority: ms[0].Priority}
 	out.req = p.request(ms[0].Topic, body, now)
 	out.req.Batch = true
 	if ms[0].NoWait {

@@ -26,6 +26,7 @@ type Target struct {
 	Readable bool   // Queue need not be among the route's writable queues; its broker decides
 	Movable  bool   // the sharding key avoids a queue that only the route's order configuration lists
 	key      string // sharding key
+	priority int    // see priorityQueues
 	selector Selector
 	message  *message.Message // for selector
 	first    message.Queue    // chosen by the pipeline for the first attempt; zero = none
@@ -37,10 +38,11 @@ func (t Target) fixed() bool { return t.Queue != nil || t.selector != nil || t.k
 // errNoMaster means that the routes have no master address for a broker group.
 var errNoMaster = fmt.Errorf("no known master: %w", protocol.ErrUnreachable)
 
-// publishRoute returns the writable queues of topic. An unknown topic uses the brokers
+// publishRoute returns the queues that a send may enter. An unknown topic uses the brokers
 // of the auto-creation template. That result is not cached, so the next send sees the
 // real route. Java: tryToFindTopicPublishInfo.
-func (p *Producer) publishRoute(ctx context.Context, topic string) ([]message.Queue, error) {
+func (p *Producer) publishRoute(ctx context.Context, out *outgoing) ([]message.Queue, error) {
+	topic := out.req.Topic
 	route, err := p.client.Probe(ctx, topic)
 	if err == nil {
 		if len(route.Publish) == 0 {
@@ -51,7 +53,10 @@ func (p *Producer) publishRoute(ctx context.Context, topic string) ([]message.Qu
 			return nil, protocol.Tagged(fmt.Sprintf("topic %q has no writable queue with a master: %s: %v",
 				topic, unwritable(route), protocol.ErrNoRoute), is...)
 		}
-		return route.Publish, nil
+		if out.target.fixed() || out.relayed {
+			return route.Publish, nil
+		}
+		return priorityQueues(route, out.target.priority), nil
 	}
 	if !errors.Is(err, protocol.ErrNoRoute) {
 		return nil, err

@@ -26,7 +26,8 @@ const (
 
 // rotation is the state of a topic's choice of queues.
 type rotation struct {
-	next *fault.Counter
+	next            *fault.Counter
+	priorityBrokers sync.Map // the broker groups that have passed requirePriorities
 
 	mu    sync.Mutex // guards burst; taken after pipeline.mu
 	burst burst

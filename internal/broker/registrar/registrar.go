@@ -256,6 +256,7 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 		configs, version = r.cfg.Topics.Snapshot() // the name server may have lost some
 	}
 	configs = topics.ForOthers(configs...)
+	r.markPriorities(configs)
 	version.Timestamp = max(version.Timestamp, r.minTime) // a name server updates topics only for a new version
 	if denied := protocol.Perm(r.denied.Load()); denied != 0 {
 		for i := range configs {
@@ -297,4 +298,20 @@ func (r *Registrar) announceReturn(ctx context.Context, l *link) error {
 		return nil
 	}
 	return err
+}
+
+// markPriorities makes the routes show producers the order of each priority topic's queues.
+func (r *Registrar) markPriorities(configs []protocol.TopicConfig) {
+	if r.env.Policy.HidePriorities {
+		return
+	}
+	flags := protocol.SysFlagPriorities
+	if r.env.Policy.ReversePriorities {
+		flags |= protocol.SysFlagReversePriorities
+	}
+	for i := range configs {
+		if topics.HasPriorities(configs[i].Attributes) {
+			configs[i].SysFlag |= flags
+		}
+	}
 }

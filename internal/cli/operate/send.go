@@ -67,6 +67,7 @@ func SendCommand(env *command.Env) *cobra.Command {
 		m.Keys = append(m.Keys, strings.Fields(text)...)
 		return nil
 	})
+	flags.IntVar(&m.Priority, "priority", 0, "in a priority topic, consumers that pop get a higher `N` first")
 	flags.StringVar(&m.ShardingKey, "sharding-key", "", "messages with the same `KEY` go to one queue and keep their order")
 	flags.FuncP("property", "p", "a user property, as `NAME=VALUE`; repeatable", func(text string) error {
 		name, value, ok := strings.Cut(text, "=")
