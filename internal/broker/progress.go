@@ -104,7 +104,11 @@ func (b *Broker) lagSources() []progress.Source {
 	var sources []progress.Source
 	for _, other := range all {
 		if master := masters[other.env.Name]; master == nil || master == other || other == b && !b.stopped() {
-			sources = append(sources, progress.Source{Knowledge: other.progress, Name: other.env.Name, Down: master == nil})
+			src := progress.Source{Knowledge: other.progress, Name: other.env.Name, Down: master == nil}
+			if src.Down && other != b && slices.ContainsFunc(all, other.isBehind) {
+				src.Knowledge = outdated{src.Knowledge}
+			}
+			sources = append(sources, src)
 		}
 	}
 	for _, src := range b.remotes.Sources() {
@@ -114,6 +118,18 @@ func (b *Broker) lagSources() []progress.Source {
 	}
 	return sources
 }
+
+// isBehind reports whether another member of its broker group has a later table of consumer groups.
+func (b *Broker) isBehind(other *Broker) bool {
+	later := other.env.Name == b.env.Name && other.meta.Groups.Revision() > b.meta.Groups.Revision()
+	return later && other.replica.AwaitsTables(metadata.GroupTable) == nil
+}
+
+// outdated is a member that is behind. Its subscriptions may have been deleted since.
+type outdated struct{ progress.Knowledge }
+
+func (outdated) Records(string) groups.Records                      { return nil }
+func (outdated) Saved(_, _ string) (none protocol.LastSubscription) { return none }
 
 // knowsSibling reports whether lagSources has the subscriptions of a broker group of this Cluster. After
 // a restore, the first members to start may be empty.
@@ -151,6 +167,15 @@ func (l lagging) Records(group string) groups.Records {
 	return slices.DeleteFunc(slices.Clone(l.Knowledge.Records(group)), func(r protocol.SubscriptionRecord) bool {
 		return l.entry.Supersedes(group, r.Topic, time.UnixMilli(r.Version))
 	})
+}
+
+func (l lagging) Saved(group, topic string) protocol.LastSubscription {
+	last := l.Knowledge.Saved(group, topic)
+	deleted := l.entry.Supersedes(group, progress.AllTopics, time.UnixMilli(last.Version))
+	if deleted {
+		return protocol.LastSubscription{}
+	}
+	return last
 }
 
 // mastersOf returns the running master of each broker group that has one. If two members claim
@@ -220,6 +245,10 @@ func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 func (b *Broker) recordMaintainer() func(context.Context) {
 	maintain := b.progress.Maintainer()
 	return func(ctx context.Context) {
+		starting := func(src progress.Source) bool { return src.Down && src.Name != b.env.Name && !b.knowsSibling(src.Name) }
+		if slices.ContainsFunc(b.lagSources(), starting) { // its first members may be outdated, so copy nothing yet
+			return
+		}
 		if err := maintain(ctx, time.Now()); err != nil && ctx.Err() == nil {
 			b.env.Log.Error("subscriptions not persisted", "err", err, risk.Unprotected())
 		}
