@@ -33,10 +33,11 @@ func TestKeepingHistories(t *testing.T) {
 			h.send, h.send, h.send, h.send, h.runGroup, h.runGroup, h.runGroup, h.visit, h.wait, h.wait,
 			h.declare, h.giveUp, h.grow, h.fillDisk, h.restartMember, h.restartMember, h.restoreBackup,
 			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming, h.visitSlave, h.peek, h.postpone, h.makeDeadLetters, h.resolveDeadLetters,
-			h.reconfigure, h.reconfigure, h.reconfigure, h.shrink, h.withOtherGroups,
+			h.reconfigure, h.reconfigure, h.reconfigure, h.shrink, h.withOtherGroups, h.withOtherGroups, h.appendEvent, h.appendEvent,
 		}
 		for range 30 {
 			pick(h.rng, operations)()
+			h.checkEvents()
 		}
 		h.check()
 		h.checkProgress()
@@ -74,6 +75,7 @@ type keepingHistory struct {
 	sent           int
 	queues         map[string]int  // by topic; the config may have fewer
 	durable        map[string]bool // the bodies that were sent with Durable
+	logged         []loggedEvent
 
 	mu    sync.Mutex // guards owed and letters, while consumers run
 	model map[groupTopic]*subscriptionModel
@@ -95,8 +97,9 @@ func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 	}
 	broker := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: smallFile, Retention: shortRetention, KeepUnconsumed: rec.Seed%4 > 1}
 	h.cfg = pocketmq.ClusterConfig{
-		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2, "noise": 1, "doomed": 1},
-		Groups: pair(int(rec.Seed%3), broker), Durable: rec.Seed%4 == 1, Subscriptions: map[string][]string{"failing": {"doomed"}},
+		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2, "noise": 1, "doomed": 1, "log": 1},
+		TopicMaxAge: map[string]time.Duration{"log": logAge},
+		Groups:      pair(int(rec.Seed%3), broker), Durable: rec.Seed%4 == 1, Subscriptions: map[string][]string{"failing": {"doomed"}},
 	}
 	if rec.Seed%5 == 1 {
 		h.cfg.Groups[0].Config.MaxBytes = 4 << 20
@@ -518,19 +521,62 @@ func (h *keepingHistory) reconfigure() {
 	pick(h.rng, []func(){h.reopen, h.reopen, h.restoreBackup})()
 }
 
-// withOtherGroups runs the cluster for a while with its later broker groups dropped or renamed.
+// withOtherGroups runs the cluster for a while with any of its broker groups dropped or renamed.
 // Afterwards all of them run, because the model owes their messages.
 func (h *keepingHistory) withOtherGroups() {
-	away := slices.Clone(h.cfg.Groups[1:])
-	h.cfg.Groups = h.cfg.Groups[:1:1]
-	if len(away) < 2 && h.rng.IntN(2) == 0 {
-		h.cfg.Groups = append(h.cfg.Groups, h.plainGroup(fmt.Sprint("renamed-", len(away))))
+	every := h.cfg.Groups
+	running := slices.DeleteFunc(slices.Clone(every), func(pocketmq.BrokerGroup) bool { return h.rng.IntN(3) > 0 })
+	renames := len(every) < 3 && (len(running) == 0 || h.rng.IntN(2) == 0)
+	if renames {
+		renamed := h.plainGroup(fmt.Sprint("renamed-", len(every)))
+		every = append(every, renamed)
+		running = append(running, renamed)
 	}
+	if len(running) == 0 {
+		running = append(running, pick(h.rng, every))
+	}
+	h.cfg.Groups = running
 	h.reopen()
 	h.sendTo(pick(h.rng, h.topics[:2]))
 	h.wait()
-	h.cfg.Groups = append(h.cfg.Groups, away...)
+	h.cfg.Groups = every
 	h.reopen()
+}
+
+// logAge is the MaxAge of topic "log", which has no subscription.
+const logAge = 5 * shortRetention
+
+// loggedEvent is a durable message of that topic.
+type loggedEvent struct {
+	body   string
+	offset int64
+	sent   time.Time
+}
+
+func (h *keepingHistory) appendEvent() {
+	body, sent := h.nextBody(), time.Now()
+	res, err := h.p.SendTo(h.t.Context(), queue("log", "broker-a", 0), text("log", "%s", body))
+	h.rec.Op("append the event %s: %v", body, err)
+	if err == nil && h.cfg.Durable {
+		h.logged = append(h.logged, loggedEvent{body, res.QueueOffset, sent})
+	}
+}
+
+// checkEvents reads the events that are younger than logAge.
+func (h *keepingHistory) checkEvents() {
+	h.logged = slices.DeleteFunc(h.logged, func(e loggedEvent) bool { return time.Since(e.sent) >= logAge })
+	if len(h.logged) == 0 {
+		return
+	}
+	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: "viewer"})
+	require.NoError(h.t, err)
+	for _, e := range h.logged {
+		res, err := c.Pull(h.t.Context(), queue("log", "broker-a", 0), e.offset, 1)
+		require.NoError(h.t, err)
+		require.Len(h.t, res.Messages, 1, "event %s after %v", e.body, time.Since(e.sent))
+		assert.Equal(h.t, e.body, string(res.Messages[0].Body))
+	}
+	require.NoError(h.t, c.Close())
 }
 
 func (h *keepingHistory) plainGroup(name string) pocketmq.BrokerGroup {
@@ -542,7 +588,11 @@ func (h *keepingHistory) plainGroup(name string) pocketmq.BrokerGroup {
 // reopen closes or kills the cluster, and starts it with the current config.
 func (h *keepingHistory) reopen() {
 	killed := h.rng.IntN(3) == 0
-	h.rec.Op("restart with %d broker groups, the last one %s; killed: %v", len(h.cfg.Groups), h.cfg.Groups[len(h.cfg.Groups)-1].Name, killed)
+	var names []string
+	for _, g := range h.cfg.Groups {
+		names = append(names, g.Name)
+	}
+	h.rec.Op("restart with the broker groups %v; killed: %v", names, killed)
 	if killed {
 		for _, b := range slices.Collect(h.c.Brokers()) {
 			require.NoError(h.t, h.c.Kill(b.Name(), b.ID()))
