@@ -215,8 +215,10 @@ func (c *Cluster) lockDir(ctx context.Context) (shared bool, _ error) {
 func (c *Cluster) reportUnconfigured() {
 	for _, u := range c.Status().Unconfigured {
 		name := node.BrokerName(u.Group, u.ID)
-		c.nodeLog(name).Warn("the data directory holds a broker that is not configured, so its messages are not served: "+
-			"configure it again until they are consumed, and then remove its directory", "dir", u.Dir, risk.Stalled())
+		if !c.isConsumed(u) {
+			c.nodeLog(name).Warn("the data directory holds a broker that is not configured, so its messages are not served: "+
+				"configure it again until they are consumed, and then remove its directory", "dir", u.Dir, risk.Stalled())
+		}
 		c.wire.events.emit(name, func(b EventBase) Event { return UnconfiguredBrokerFound{b, u} })
 	}
 }

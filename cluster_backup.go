@@ -3,6 +3,7 @@ package pocketmq
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/risk"
 )
@@ -33,7 +34,8 @@ func (c *Cluster) Backup(ctx context.Context, dir string) error {
 		if err != nil {
 			return fmt.Errorf("back up cluster %s to %s: %w", c.cfg.Name, dir, err)
 		}
-		if omitted := c.Status().Unconfigured; len(omitted) > 0 {
+		omitted := slices.DeleteFunc(c.Status().Unconfigured, c.isConsumed)
+		if len(omitted) > 0 {
 			c.nodeLog(c.cfg.Name).Warn("the backup omits brokers that are not configured", "brokers", omitted, risk.Unprotected())
 		}
 		return nil

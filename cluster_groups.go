@@ -103,6 +103,11 @@ func (c *Cluster) readUnconfigured(dirs map[string][]string) {
 	c.unconfigured.Store(&groups)
 }
 
+// isConsumed reports whether a directory belongs to an unconfigured group without unconsumed messages.
+func (c *Cluster) isConsumed(dir UnconfiguredBroker) bool {
+	return slices.ContainsFunc(*c.unconfigured.Load(), func(u broker.Unconfigured) bool { return u.Name() == dir.Group && u.Consumed() })
+}
+
 // listsOnly reports whether the name servers know no broker groups besides these.
 func (c *Cluster) listsOnly(groups []string) bool {
 	for i := range c.NameServerAddrs() {

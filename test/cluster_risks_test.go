@@ -20,8 +20,12 @@ func TestWhatThreatensMessagesIsVisibleWithoutALogger(t *testing.T) {
 		kind, text string
 	}{
 		"a leftover directory": {
-			before: func(t *testing.T, dir string) { stop(t, run(t, expiringGroups(dir, false, "old"))) },
-			kind:   "stalled", text: string(filepath.Separator) + "old-0",
+			before: func(t *testing.T, dir string) {
+				c := run(t, expiringGroups(dir, false, "old"))
+				fillLogFiles(t, c, "old")
+				stop(t, c)
+			},
+			kind: "stalled", text: string(filepath.Separator) + "old-0",
 		},
 		"a shared directory": {
 			before: func(t *testing.T, dir string) { run(t, expiringGroups(dir, false, "other")) },

@@ -2,11 +2,13 @@ package pocketmq_test
 
 import (
 	"bytes"
+	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -43,5 +45,85 @@ func TestBrokersThatTheConfigNoLongerNamesAreReported(t *testing.T) {
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "old-1"}))
 		assert.Equal(t, want[:1], c.Status().Unconfigured)
 		assert.Equal(t, []string{"x"}, bodiesOf(queueContent(t, c, queue("T", "old-1", 0))))
+	})
+}
+
+func TestOnlyALeftoverDirectoryThatMayHoldUnconsumedMessagesCausesAWarning(t *testing.T) {
+	type leftover struct {
+		config func(*pocketmq.ClusterConfig)
+		then   func(*retentionRig) // after a message of T was sent and consumed
+		warns  bool
+	}
+	sending := func(m pocketmq.Message) func(*retentionRig) {
+		return func(r *retentionRig) { r.sendMessage(m, "x") }
+	}
+	handling := func(cfg pocketmq.ConsumerConfig, result error) func(*retentionRig) {
+		return func(r *retentionRig) {
+			r.sendMessage(pocketmq.Message{}, "x")
+			cfg.Group = "g"
+			cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return result }
+			r.consume(cfg)
+		}
+	}
+	cases := map[string]leftover{
+		"consumed":          {},
+		"consumed with POP": {then: handling(pocketmq.ConsumerConfig{Pop: true}, nil)},
+		"consumed after a delay": {then: func(r *retentionRig) {
+			r.sendMessage(pocketmq.Message{DelayLevel: 1}, "x")
+			r.sendMessage(pocketmq.Message{Delay: time.Second}, "x")
+			r.receive("T")
+		}},
+		"consumed lite topics": {then: func(r *retentionRig) {
+			require.NoError(r.t, second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "noise", LiteTopic: "name", Body: []byte("x")})))
+			r.consume(pocketmq.ConsumerConfig{Group: "lite", LiteTopics: true, Subscriptions: all("noise")})
+		}},
+		"consumed with a slave":  {config: func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 }},
+		"consumed with failover": {config: withFailover},
+		"a backlog":              {then: sending(pocketmq.Message{}), warns: true},
+		"another subscription":   {config: declaring("other"), warns: true},
+		"no subscription":        {then: func(r *retentionRig) { r.noise(1) }, warns: true},
+		"a timer":                {then: sending(pocketmq.Message{Delay: time.Hour}), warns: true},
+		"a delay level":          {then: sending(pocketmq.Message{DelayLevel: 9}), warns: true},
+		"a transaction":          {then: func(r *retentionRig) { r.openTransaction("x") }, warns: true},
+		"a retry":                {then: handling(pocketmq.ConsumerConfig{}, errTrial), warns: true},
+		"a POP retry":            {then: handling(pocketmq.ConsumerConfig{Pop: true}, errTrial), warns: true},
+		"a dead letter":          {then: handling(pocketmq.ConsumerConfig{}, pocketmq.DeadLetter(errTrial)), warns: true},
+		"a table": {config: func(cfg *pocketmq.ClusterConfig) { cfg.CompactedTopics = map[string]int{"KV": 1} }, warns: true, then: func(r *retentionRig) {
+			r.send("KV", 0, 1, 0)
+			r.receive("KV")
+		}},
+		"a crash of a later run": {warns: true, then: func(r *retentionRig) {
+			require.NoError(r.t, r.c.Master("broker-a").Close())
+			require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
+			require.NoError(r.t, r.c.Kill("broker-a", 0))
+		}},
+		"a backlog at a later master": {config: withFailover, warns: true, then: func(r *retentionRig) {
+			require.NoError(r.t, r.c.Master("broker-a").Close())
+			time.Sleep(time.Minute)
+			r.sendMessage(pocketmq.Message{}, "x")
+		}},
+	}
+	eachInBubble(t, cases, func(t *testing.T, tc leftover) {
+		for _, durable := range []bool{false, true} {
+			dir := t.TempDir()
+			r := newRetentionRig(t, pocketmq.BrokerConfig{}, func(cfg *pocketmq.ClusterConfig) {
+				cfg.Dir, cfg.Durable = dir, durable
+				if tc.config != nil {
+					tc.config(cfg)
+				}
+			})
+			r.send("T", 0, 1, 0)
+			require.Equal(t, numbers(1), r.receive("T"))
+			if tc.then != nil {
+				tc.then(r)
+			}
+			stop(t, r.c)
+			c := run(t, expiringGroups(dir, durable, "renamed"))
+			require.NoError(t, c.Backup(t.Context(), t.TempDir()))
+			assert.NotEmpty(t, c.Status().Unconfigured)
+			assert.Equal(t, tc.warns, len(risksAbout(c, "not served")) > 0, "Durable: %v", durable)
+			assert.Equal(t, tc.warns, len(risksAbout(c, "backup omits")) > 0, "Durable: %v", durable)
+			stop(t, c)
+		}
 	})
 }

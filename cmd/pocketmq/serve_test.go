@@ -339,8 +339,9 @@ func TestServeWithADirKeepsMessagesAfterAKill(t *testing.T) {
 
 func TestServeReportsAGroupThatIsNoLongerNamed(t *testing.T) {
 	dir := t.TempDir()
-	c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{{Name: "old"}}})
+	c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{{Name: "old"}, {Name: "empty"}}})
 	require.NoError(t, err)
+	require.NoError(t, c.Kill("old", 0)) // so it may hold messages
 	require.NoError(t, c.Close())
 	for _, level := range []string{"warn", "error"} {
 		p := start(t, "1", append([]string{"serve", "-dir", dir, "-log", level}, freePorts...)...)
@@ -349,6 +350,7 @@ func TestServeReportsAGroupThatIsNoLongerNamed(t *testing.T) {
 		assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 		assert.Equal(t, 1, strings.Count(p.errs.String(), "old-0"), p.errs.String())
 		assert.Contains(t, p.errs.String(), "not served")
+		assert.NotContains(t, p.errs.String(), "empty-0")
 	}
 }
 

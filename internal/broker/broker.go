@@ -194,6 +194,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
 	b.every(cfg.PersistInterval, b.recordMaintainer())
+	b.every(clients.UnreadInterval, b.clients.UnreadChecker())
 	b.watchDurable()
 	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil
@@ -220,10 +221,11 @@ func (b *Broker) Close() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(b.env.Tasks.Context()), b.cfg.Store.FlushTimeout)
 		defer cancel()
 		b.warnNoSnapshot(b.runner.Save(ctx))
+		consumed := saveErr == nil && b.leavesAllConsumed()
 		if err := st.Close(); err != nil {
 			return errors.Join(saveErr, err)
 		}
-		return errors.Join(saveErr, b.state.MarkClosed())
+		return errors.Join(saveErr, b.state.MarkClosed(consumed))
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -22,12 +23,14 @@ type Unconfigured struct {
 	groups     []protocol.GroupConfig
 	records    map[string]groups.Records // by consumer group
 	entry      brokerlist.Entry          // with the changes that it has missed
+	consumed   bool
 }
 
 // ReadUnconfigured reads the latest tables among a group's directories, and neither locks nor changes them.
 // The result is usable after an error too.
 func ReadUnconfigured(name string, dirs []string) (u Unconfigured, err error) {
 	u = Unconfigured{name: name, attributes: make(map[string]protocol.Attributes), records: make(map[string]groups.Records)}
+	u.consumed = replication.LeftConsumed(dirs)
 	var copies []metadata.Tables
 	for _, dir := range dirs {
 		tables, openErr := metadata.OpenTables(node.Env{Name: name}, metadata.Config{Dir: filepath.Join(dir, "config")})
@@ -59,6 +62,12 @@ func ReadUnconfigured(name string, dirs []string) (u Unconfigured, err error) {
 	return u, err
 }
 
+// Name returns the name of the broker group.
+func (u Unconfigured) Name() string { return u.name }
+
+// Consumed reports whether the group is known to hold no unconsumed message.
+func (u Unconfigured) Consumed() bool { return u.consumed }
+
 // Groups implements progress.Knowledge, like the methods below. It has no queues that count, and no consumers.
 func (u Unconfigured) Groups() []string { return slices.Collect(maps.Keys(u.records)) }
 
@@ -85,6 +94,23 @@ func (u Unconfigured) settings(want catchup.Wanted) catchup.Source {
 		src.Groups = slices.DeleteFunc(slices.Clone(u.groups), func(c protocol.GroupConfig) bool { return u.entry.Misses("", c.Name) })
 	}
 	return src
+}
+
+// leavesAllConsumed is what a closing broker records for Unconfigured.Consumed.
+func (b *Broker) leavesAllConsumed() bool {
+	mayBecomeUnconfigured := b.cfg.Siblings != nil && !b.cfg.Store.Throwaway
+	informed := !b.storage.ReadOnly() && b.replica.AwaitsLog() == nil && b.replica.AwaitsTables(metadata.AllTables) == nil
+	if !mayBecomeUnconfigured || !informed {
+		return false
+	}
+	for level := range b.delays.log.Levels() {
+		next, end := b.delays.state.Pending(level)
+		if next < end {
+			return false
+		}
+	}
+	waiting := len(b.timerState.Positions()) + len(b.transactions.State.Positions())
+	return waiting == 0 && b.retention.AllConsumed()
 }
 
 // unconfigured returns the groups that are listed as such. The others have started, or were removed.

@@ -88,6 +88,13 @@ func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 			Locked: r.locks.validLocked(h, now), LastLock: h.lock.at, LastPull: h.lastPull, LastConsume: h.lastDelivery, InOrder: inOrder,
 		})
 	}
+	for q, h := range r.table.draining {
+		if h.wanted { // assigned again, and taken when its last handler returns
+			info.Queues = append(info.Queues, protocol.ProcessQueueInfo{
+				Topic: q.Topic, BrokerName: q.BrokerName, QueueID: q.QueueID, CommitOffset: h.commitLocked(), Dropped: true,
+			})
+		}
+	}
 	r.table.mu.Unlock()
 	slices.SortFunc(info.Queues, func(a, b protocol.ProcessQueueInfo) int { return queueOfInfo(a).Compare(queueOfInfo(b)) })
 	return info

@@ -71,6 +71,8 @@ type savedState struct {
 	Synced bool   `json:"synced,omitempty"` // it synced before acknowledging
 	// Static says that Boot, Closed and Synced describe a master without failover.
 	Static bool `json:"static,omitempty"`
+	// Consumed says that no unconsumed message was left. It holds only with Closed.
+	Consumed bool `json:"consumed,omitempty"`
 }
 
 // logIntact reports whether the last run's log still has all that it acknowledged.
@@ -121,11 +123,34 @@ func (s *State) CheckMode(failover bool) error {
 
 // MarkClosed records a clean shutdown, after the store has synced everything. An
 // incarnation that was never saved leaves the previous one's record unchanged.
-func (s *State) MarkClosed() error {
+func (s *State) MarkClosed(consumed bool) error {
 	return s.update(func(next *savedState) bool {
 		next.Closed = true
+		next.Consumed = consumed
 		return next.tracksRuns() && !s.unstored && !s.unrestored
 	})
+}
+
+// LeftConsumed reports whether the directories of a stopped broker group are known to hold no unconsumed
+// message. A member with the longest log decides, unless one that could be master has crashed. It writes nothing.
+func LeftConsumed(dirs []string) bool {
+	longest, consumedTo := int64(0), int64(-1)
+	for _, dir := range dirs {
+		s := State{file: statefile.New(filepath.Join(dir, "config", stateName), true)}
+		saved, err := s.load()
+		unknown := err != nil || s.file.Damaged() != nil || saved.tracksRuns() && !saved.Closed
+		if unknown {
+			return false
+		}
+		if !saved.tracksRuns() { // a slave without failover only has copies
+			continue
+		}
+		longest = max(longest, saved.Confirmed)
+		if saved.Consumed {
+			consumedTo = max(consumedTo, saved.Confirmed)
+		}
+	}
+	return consumedTo == longest
 }
 
 // MarkPowerLost simulates a reboot by erasing the boot ID in the file. It saves nothing else that

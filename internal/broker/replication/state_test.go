@@ -21,13 +21,13 @@ func TestAnUnsavedIncarnationKeepsThePreviousOne(t *testing.T) {
 		end   func(*State) error
 		clean bool
 	}{
-		"closed":         {(*State).MarkClosed, bootID != ""}, // the kernel still has it
+		"closed":         {func(s *State) error { return s.MarkClosed(false) }, bootID != ""}, // the kernel still has it
 		"power was lost": {(*State).MarkPowerLost, false},
 		"stored later, then closed": {func(r *State) error {
 			if err := r.saveElection(*r.saved.Load().Failover); err != nil {
 				return err
 			}
-			return r.MarkClosed()
+			return r.MarkClosed(false)
 		}, bootID != ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -172,7 +172,12 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(fo
 		return explain(s, err)
 	}
 	if f.Log > slog.LevelWarn && run.cluster != nil { // otherwise the log has them
-		for _, u := range run.cluster.Status().Unconfigured {
+		status := run.cluster.Status()
+		for _, u := range status.Unconfigured {
+			warned := slices.ContainsFunc(status.Risks, func(r pocketmq.MessagesAtRisk) bool { return r.Node == fmt.Sprintf("%s/%d", u.Group, u.ID) })
+			if !warned {
+				continue
+			}
 			note("%s holds broker %d of group %s, which is not served: name it with -group, or remove the directory", u.Dir, u.ID, u.Group)
 		}
 	}
