@@ -161,6 +161,8 @@ func (q Query) validate(topic string) (admin.Search, error) {
 // Scheduled is Cluster.Scheduled over the network. It returns the max earliest messages (0 = 64,
 // -1 = all) of a topic, or with "" of all topics, and their total. AdminConfig.Timeout limits each
 // request. Partial results and errors are as for OpenTransactions.
+//
+// It also lists the retries of push consumers that pop. They keep their Queue and QueueOffset.
 func (a *Admin) Scheduled(ctx context.Context, topic string, max int) (list []ScheduledMessage, total int, err error) {
 	p := configErrors{what: "query of scheduled messages"}
 	checkMax(&p, &max)
@@ -171,6 +173,10 @@ func (a *Admin) Scheduled(ctx context.Context, topic string, max int) (list []Sc
 		return found, err
 	})
 	for _, s := range found {
+		if s.PoppedBy != "" {
+			list = append(list, ScheduledMessage{MessageExt: s.Message, Due: s.Due, RetryGroup: s.PoppedBy})
+			continue
+		}
 		list = append(list, scheduledMessage(s.Message, s.Due))
 	}
 	return list, total, err

@@ -108,7 +108,7 @@ func scheduledMessage(m *MessageExt, due time.Time) ScheduledMessage {
 }
 
 // Scheduled yields the scheduled messages by due time, as of its start. Popped messages
-// that are invisible are not among them; see QueueLag.InFlight. Nor are copies due to chaos.
+// that are invisible are not among them; see Admin.Jobs. Nor are copies due to chaos.
 // An error ends the sequence; it is one of FastForward's.
 func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, error] {
 	return func(yield func(ScheduledMessage, error) bool) {

@@ -153,7 +153,7 @@ type QueueLag struct {
 	Committed int64 // -1 = none, as always for a broadcasting group
 	Max       int64 // the queue's end
 	Lag       int64 // messages not consumed; without a commit, all that the queue holds; never negative
-	InFlight  int64 // of Lag, the popped messages that are invisible now; 0 at RocketMQ's broker
+	InFlight  int64 // of Lag, the popped messages that are invisible now, running or retrying (see Admin.JobCounts); 0 at RocketMQ's broker
 	Pulled    int64 // of Lag, those that a connected member has pulled and not committed; InFlight + Pulled is "in flight" in the metrics
 	// LastConsumed is the store time of the message before Committed. It is zero if that
 	// message does not exist or has expired.

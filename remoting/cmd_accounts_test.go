@@ -38,7 +38,7 @@ var requestsByNeed = map[string]string{
 	"List":        "GetAllTopics GetTopicsByCluster GetAllTopicConfig GetAllGroupConfig",
 	"admin": `CreateUser UpdateUser DeleteUser CreateACL UpdateACL DeleteACL
 		GetAllRequestModes ReadReplica ReadBackup ReadSnapshot
-		ListScheduled DeleteDeadLetters ResumeCheckHalfMessage ListTransactions CompactTopic CloneGroupOffset
+		ListScheduled CountJobs ListJobs DeleteDeadLetters ResumeCheckHalfMessage ListTransactions CompactTopic CloneGroupOffset
 		GetAllConsumerOffset GetAllDelayOffset NotifyMinBrokerID GetEpochCache GetBrokerConsumeStats GetProducerConnection GetProducers
 		GetBrokerSystemTopics DeleteExpired CleanUnusedTopics ConsumeMessageDirectly
 		GetBrokerLiteInfo GetParentTopicInfo GetLiteTopicInfo TriggerLiteDispatch CatchUp MergeBrokerList ListLightQueues

@@ -18,13 +18,7 @@ func pendingCommands() []codec {
 				b.object(func(o object) {
 					list(o, "messages", &r.Messages, func(o object, m *protocol.ScheduledRecord) {
 						o.time("dueTimestamp", &m.Due)
-						enum(o, "record", &m.Record, base64.StdEncoding.EncodeToString, func(text string) []byte {
-							record, err := base64.StdEncoding.DecodeString(text)
-							if err != nil {
-								b.check(fmt.Errorf("%w: record: %v", errBadHeader, err))
-							}
-							return record
-						})
+						storedRecord(o, &m.Record)
 						o.text("topic", &m.Topic)
 					})
 					o.long("next", &r.Next)
@@ -60,6 +54,37 @@ func pendingCommands() []codec {
 				})
 			}),
 
+		define(spec{to: toBroker},
+			func(b *binder, q *protocol.CountJobsRequest) { b.text("consumerGroup", &q.Group) },
+			func(b *binder, r *protocol.CountJobsResponse) {
+				b.object(func(o object) {
+					o.long("dead", &r.Dead)
+					o.long("retrying", &r.Retrying)
+					o.long("running", &r.Running)
+					o.long("scheduled", &r.Scheduled)
+					o.long("waiting", &r.Waiting)
+				})
+			}),
+
+		define(spec{to: toBroker},
+			func(b *binder, q *protocol.ListJobsRequest) {
+				b.text("consumerGroup", &q.Group, omitZero)
+				b.text("state", &q.State)
+				b.int("maxNum", &q.Max)
+				b.text("after", &q.After, omitZero)
+			},
+			func(b *binder, r *protocol.ListJobsResponse) {
+				b.object(func(o object) {
+					list(o, "jobs", &r.Jobs, func(o object, j *protocol.JobRecord) {
+						o.text("consumerGroup", &j.Group)
+						o.time("dueTimestamp", &j.Due)
+						storedRecord(o, &j.Record)
+						o.text("topic", &j.Topic)
+					})
+					o.text("next", &r.Next)
+				})
+			}),
+
 		define(spec{to: toBroker, body: bodyTable},
 			func(b *binder, q *protocol.DeleteDeadLettersRequest) {
 				b.text("consumerGroup", &q.Group)
@@ -72,4 +97,15 @@ func pendingCommands() []codec {
 				})
 			}, nil),
 	}
+}
+
+// storedRecord binds a record in base64.
+func storedRecord(o object, v *[]byte) {
+	enum(o, "record", v, base64.StdEncoding.EncodeToString, func(text string) []byte {
+		record, err := base64.StdEncoding.DecodeString(text)
+		if err != nil {
+			o.b.check(fmt.Errorf("%w: record: %v", errBadHeader, err))
+		}
+		return record
+	})
 }

@@ -146,6 +146,10 @@ func examplesOf() []example {
 		exchange(protocol.ListScheduledRequest{Topic: "T", After: 1}, protocol.ListScheduledResponse{
 			Messages: []protocol.ScheduledRecord{{Topic: "T", Due: at, Record: []byte("record")}}, Next: 2,
 		}),
+		exchange(protocol.CountJobsRequest{Group: "G"}, protocol.CountJobsResponse{Waiting: 1, Running: 2, Retrying: 3, Scheduled: 4, Dead: 5}),
+		exchange(protocol.ListJobsRequest{Group: "G", State: protocol.JobRetrying, Max: 1, After: "a"}, protocol.ListJobsResponse{
+			Jobs: []protocol.JobRecord{{Group: "G", Topic: "T", Due: at, Record: []byte("record")}}, Next: "b",
+		}),
 		exchange(protocol.ListLightQueuesRequest{After: "%LMQ%a"}, protocol.ListLightQueuesResponse{Topics: []string{"%LMQ%b"}, Next: "%LMQ%b"}),
 		exchange(protocol.DeleteDeadLettersRequest{Group: "G", QueueID: 1, Letters: []protocol.StoredLetter{{Offset: 2, Position: 9}}},
 			protocol.DeleteDeadLettersResponse{}),

@@ -216,4 +216,7 @@ func (h *popHistory) check(everySeen bool) {
 		assert.Equal(t, [3]int64{q.Max, 0, 0}, [3]int64{q.Committed, q.Lag, q.InFlight}, "%v", q.Queue)
 	}
 	requireLagViewsAgree(t, h.c, "g")
+	for _, job := range listedJobs(t, h.c.Admin()) {
+		assert.Regexp(t, "^dead ", job)
+	}
 }

@@ -339,6 +339,23 @@ func adminCases() []adminCase {
 		},
 		command: "query scheduled", request: "GET scheduled", shows: "postponed",
 	}, {
+		name: "list jobs", setup: failed,
+		call: func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {
+			jobs, err := a.Jobs(ctx, "billing", pocketmq.JobDead, 0)
+			var bodies []string
+			for _, job := range jobs {
+				bodies = append(bodies, string(job.Body))
+			}
+			return bodies, err
+		},
+		command: "group jobs billing --state dead", request: "GET groups/billing/jobs?state=dead", shows: "second",
+	}, {
+		name: "count jobs", setup: failed,
+		call: func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {
+			return a.JobCounts(ctx, "billing")
+		},
+		command: "group jobs billing", request: "GET groups/billing/jobs",
+	}, {
 		name: "list dead letters", setup: failed, call: deadLetters, command: "group dead-letters billing", request: "GET groups/billing/dead-letters", shows: "second",
 	}, {
 		name: "list the dead letters of an unused group", setup: createBilling, call: deadLetters,

@@ -111,6 +111,7 @@ func New(cluster *pocketmq.Cluster, cfg Config) (*Console, error) {
 	query(c, "messages/{id}", c.message)
 	query(c, "groups/{group}", c.group)
 	query(c, "groups/{group}/dead-letters", c.deadLetters)
+	query(c, "groups/{group}/jobs", c.jobs)
 	query(c, "groups/{group}/lite-lag", c.liteLag)
 	query(c, "groups/{group}/subscriptions", c.subscriptions)
 	query(c, "subscriptions", c.subscriptions)

@@ -40,6 +40,7 @@ type storedMessage struct {
 	LastError  string    `json:"lastError,omitempty"`
 	Due        time.Time `json:"due,omitzero"`
 	RetryGroup string    `json:"retryGroup,omitempty"`
+	State      string    `json:"state,omitempty"` // of a job
 }
 
 func stored(m *pocketmq.MessageExt, maxBody int) storedMessage {

@@ -139,7 +139,7 @@ func TestAMessageShowsWhatEachGroupDidWithIt(t *testing.T) {
 		}
 		want := map[string]string{
 			"pull-ok": "consumed", "pull-filter": "filtered", "pull-dead": "dead", "pull-hang": "inFlight", "pull-retry": "retrying", "gone": "passed",
-			"pop-ok": "consumed", "pop-filter": "filtered", "pop-dead": "dead", "pop-hang": "inFlight", "pop-retry": "inFlight", "late": "waiting",
+			"pop-ok": "consumed", "pop-filter": "filtered", "pop-dead": "dead", "pop-hang": "inFlight", "pop-retry": "retrying", "late": "waiting",
 		}
 		assert.Equal(a, want, states())
 		time.Sleep(20 * time.Second)
@@ -295,5 +295,15 @@ func TestQueuesAreRemovedAfterTheWriteQueues(t *testing.T) {
 		assert.Contains(a, a.do("GET", "/api/topics/orders/settings", "").Body.String(), `"queues":2,"writeQueues":1`)
 		a.post("groups/billing/reset", `{"topic": "orders", "to": "last"}`)
 		a.post("topics/orders/update", `{"queues": 1}`)
+	})
+}
+
+func TestMaxAgeIsSetShownAndRemoved(t *testing.T) {
+	operate(t, func(_ *pocketmq.Cluster, a api) {
+		a.call(200, "POST", "topics/events/create", `{"maxAge": "2d"}`)
+		assert.Contains(a, string(fetch[json.RawMessage](a, "topics/events/settings")), `"48h0m0s"`)
+		a.call(400, "POST", "topics/events/update", `{"maxAge": "broker"}`)
+		a.call(200, "POST", "topics/events/update", `{"maxAge": "never"}`)
+		assert.NotContains(a, string(fetch[json.RawMessage](a, "topics/events/settings")), "maxAge")
 	})
 }

@@ -51,6 +51,7 @@ type topicSettings struct {
 	Retention   retention `json:"retention"`
 
 	LiteExpiration duration `json:"liteExpiration,omitzero"`
+	MaxAge         duration `json:"maxAge,omitzero"`
 }
 
 func (c *Console) topicSettings(ctx context.Context, r *http.Request) (topicSettingsList, error) {
@@ -59,7 +60,7 @@ func (c *Console) topicSettings(ctx context.Context, r *http.Request) (topicSett
 	for _, t := range found {
 		list.Brokers = append(list.Brokers, topicSettings{
 			t.Brokers[0], t.ReadQueues, t.WriteQueues, t.Perm.String(), string(cmp.Or(t.MessageType, pocketmq.MessageTypeUnspecified)),
-			t.Order, t.Compacted, retention(t.Retention), duration(t.LiteExpiration),
+			t.Order, t.Compacted, retention(t.Retention), duration(t.LiteExpiration), duration(max(t.MaxAge, 0)),
 		})
 	}
 	err = list.accept(len(found), err)
@@ -74,12 +75,14 @@ type topicChange struct {
 	Retention   retention `json:"retention"`
 
 	LiteExpiration retention `json:"liteExpiration"`
+	MaxAge         retention `json:"maxAge"`
 }
 
 func (c *Console) updateTopic(ctx context.Context, r *http.Request, q topicChange) (partial, error) {
 	return c.missing(), c.cluster.Admin().UpdateTopic(ctx, r.PathValue("topic"), pocketmq.TopicUpdate{
 		ReadQueues: q.Queues, WriteQueues: q.WriteQueues, RefuseUnreadQueues: true, Order: q.Order,
 		MessageType: pocketmq.MessageType(strings.ToUpper(q.Type)), Retention: time.Duration(q.Retention), LiteExpiration: time.Duration(q.LiteExpiration),
+		MaxAge: time.Duration(q.MaxAge),
 	})
 }
 

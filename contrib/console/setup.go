@@ -18,12 +18,14 @@ type topicRequest struct {
 	Retention retention `json:"retention"`
 
 	LiteExpiration retention `json:"liteExpiration"`
+	MaxAge         retention `json:"maxAge"`
 }
 
 func (c *Console) createTopic(ctx context.Context, r *http.Request, q topicRequest) (partial, error) {
 	return c.missing(), c.cluster.Admin().CreateTopic(ctx, pocketmq.TopicConfig{
 		Name: r.PathValue("topic"), ReadQueues: q.Queues, MessageType: pocketmq.MessageType(strings.ToUpper(q.Type)),
 		Order: q.Order, Compacted: q.Compacted, Brokers: q.Brokers, Retention: time.Duration(q.Retention), LiteExpiration: time.Duration(q.LiteExpiration),
+		MaxAge: time.Duration(q.MaxAge),
 	})
 }
 

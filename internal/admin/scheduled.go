@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -13,8 +14,9 @@ import (
 // Scheduled is a message that is not due yet.
 type Scheduled struct {
 	protocol.ScheduledRecord
-	Message *message.Ext
-	broker  string
+	Message  *message.Ext
+	PoppedBy string // the group that retries it in its own queue, if any
+	broker   string
 }
 
 // Scheduled returns the limit earliest scheduled messages of a topic, or with "" of all, and their total.
@@ -25,9 +27,9 @@ func (a *Admin) Scheduled(ctx context.Context, topic string, limit int) (list []
 	}
 	var count atomic.Int64
 	results, err := onEveryGroup(ctx, a, topic, func(ctx context.Context, m master) (own []Scheduled, err error) {
-		err = a.eachScheduled(ctx, m, topic, func(r protocol.ScheduledRecord) {
+		err = a.eachScheduled(ctx, m, topic, func(s Scheduled) {
 			count.Add(1)
-			if own = append(own, Scheduled{ScheduledRecord: r, broker: m.name}); len(own)/2 > limit {
+			if own = append(own, s); len(own)/2 > limit {
 				own = earliest(own)
 			}
 		})
@@ -46,17 +48,32 @@ func (a *Admin) Scheduled(ctx context.Context, topic string, limit int) (list []
 }
 
 // eachScheduled calls f for one master's scheduled messages of a topic, or with "" of all.
-func (a *Admin) eachScheduled(ctx context.Context, m master, topic string, f func(protocol.ScheduledRecord)) error {
+func (a *Admin) eachScheduled(ctx context.Context, m master, topic string, f func(Scheduled)) error {
 	for after := int64(0); ; {
 		page, err := callMaster(ctx, a, m, &protocol.ListScheduledRequest{Topic: topic, After: after})
 		if err != nil {
 			return err
 		}
 		for _, r := range page.Messages {
-			f(r)
+			f(Scheduled{ScheduledRecord: r, broker: m.name})
 		}
 		if after = page.Next; after == 0 {
-			return nil
+			return a.eachPoppedRetry(ctx, m, topic, f)
 		}
 	}
+}
+
+// eachPoppedRetry is eachScheduled for the retries of POP. They count for their own topic, and for their group's retry topic.
+func (a *Admin) eachPoppedRetry(ctx context.Context, m master, topic string, f func(Scheduled)) error {
+	err := a.eachJob(ctx, m, "", protocol.JobRetrying, math.MaxInt, func(r protocol.JobRecord) {
+		v, err := message.ParseView(r.Record)
+		sentToTopic := err == nil && string(v.Topic()) == topic
+		if topic == "" || sentToTopic || topic == message.RetryTopic(r.Group) {
+			f(Scheduled{ScheduledRecord: protocol.ScheduledRecord{Topic: r.Topic, Due: r.Due, Record: r.Record}, PoppedBy: r.Group, broker: m.name})
+		}
+	})
+	if errors.Is(err, protocol.ErrNotSupported) { // by an earlier release
+		return nil
+	}
+	return err
 }

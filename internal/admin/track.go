@@ -122,14 +122,23 @@ func (a *Admin) progress(ctx context.Context, at master, group string, m *messag
 // scheduledRetries returns the retries of m that are not due yet, by retry topic.
 func (a *Admin) scheduledRetries(ctx context.Context, at master, m *message.Ext) (map[string]Delivery, error) {
 	retries := make(map[string]Delivery)
-	return retries, a.eachScheduled(ctx, at, "", func(s protocol.ScheduledRecord) {
-		if !message.IsRetryTopic(s.Topic) {
+	return retries, a.eachScheduled(ctx, at, "", func(s Scheduled) {
+		topic := s.Topic
+		if s.PoppedBy != "" {
+			topic = message.RetryTopic(s.PoppedBy)
+		}
+		if !message.IsRetryTopic(topic) {
 			return
 		}
-		if r, err := a.codec.DecodeExt(s.Record, at.name, s.Topic); err == nil && isCopy(r, m) {
-			retries[s.Topic] = Delivery{State: retrying, Failures: r.ReconsumeTimes, Due: s.Due, LastError: r.LastError()}
+		if r, err := a.codec.DecodeExt(s.Record, at.name, s.Topic); err == nil && isRetryOf(r, m) {
+			retries[topic] = Delivery{State: retrying, Failures: r.ReconsumeTimes, Due: s.Due, LastError: r.LastError()}
 		}
 	})
+}
+
+// isRetryOf reports whether r is a copy of m in a retry topic, or the popped m itself.
+func isRetryOf(r, m *message.Ext) bool {
+	return isCopy(r, m) && (message.IsRetryTopic(r.Queue.Topic) || r.Topic == m.Topic)
 }
 
 // isCopy reports whether c is a retry or a dead letter of m.

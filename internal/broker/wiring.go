@@ -238,6 +238,8 @@ func (b *Broker) wireFeatures() {
 		Interval: cfg.CompactionInterval, TombstoneRetention: cfg.TombstoneRetention, Storage: b.storage, Meta: b.meta, Replica: b.replica,
 		Holds: b.catchUp.HoldsRetention,
 	})
+	node.Handle(b.mux, b.countJobs, access.Admin, node.MasterOnly)
+	node.Handle(b.mux, b.listJobs, access.Admin, node.MasterOnly)
 	node.Handle(b.mux, b.listScheduled, access.Admin, node.MasterOnly)
 	node.Handle(b.mux, b.readBackup, access.Admin, node.NoLease)
 	own := &conn{broker: b, session: node.NewSession(b.lastSession.Add(1), protocol.Session{Node: b.name}, cfg.Access.Own())}

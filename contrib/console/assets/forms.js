@@ -52,7 +52,7 @@ async function change(path, body, done) {
 
 /** @type {(f: Fields) => object} */
 const topicRequest = f => ({queues: number(f.queues), writeQueues: number(f.writeQueues), type: f.type || undefined, order: flag(f.order), compacted: flag(f.compacted), retention: f.retention?.trim() || undefined,
-  liteExpiration: f.liteExpiration?.trim() || undefined});
+  liteExpiration: f.liteExpiration?.trim() || undefined, maxAge: f.maxAge?.trim() || undefined});
 /** @type {(f: Fields) => object} */
 const groupRequest = f => ({consume: flag(f.consume), fifo: flag(f.fifo), maxRetries: number(f.maxRetries), retryDelays: words(f.retryDelays)});
 

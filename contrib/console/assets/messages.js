@@ -120,6 +120,28 @@ export async function messageList(s, {path, empty, search = false, heads = [], c
 }
 
 /**
+ * A group's counts, and its first jobs of each state. Dead letters have their own list.
+ * @type {(s: State, groupPath: string) => Promise<Child>}
+ */
+export async function jobTables(s, groupPath) {
+  const names = {waiting: tr('Waiting'), running: tr('Running'), retrying: tr('Retrying'), scheduled: tr('Scheduled'), dead: tr('Dead letters')};
+  /** @type {(...children: Child[]) => Element} */
+  const section = (...children) => el('div', {'data-key': 'jobs'}, el('h2', {}, tr('Jobs')), children);
+  try {
+    /** @type {Schemas['JobList']} */
+    const {counts, jobs, warning: problem} = await cached(`${groupPath}/jobs?limit=10`, 3000);
+    const live = jobs.filter(m => m.state !== 'dead');
+    const rows = await Promise.all(live.map(async m => [m.state && names[m.state], moment(m.storeTime), await details(s, m, false),
+      m.retries ?? 0, m.due && moment(m.due), m.lastError && el('span', {class: 'text'}, m.lastError)]));
+    const heads = [tr('State'), tr('Stored'), tr('Body'), tr('Retries'), tr('Due'), tr('Last error')];
+    return section(warning(problem), table(Object.values(names), [[counts.waiting, counts.running, counts.retrying, counts.scheduled, counts.dead]], ''),
+      rows.length > 0 && table(heads, rows, '', live.map(m => `${m.state ?? ''} ${m.offsetId}`)));
+  } catch (e) {
+    return section(el('p', {class: 'muted'}, reason(e)));
+  }
+}
+
+/**
  * Buttons that set an input to the previous or the next page. They stay focusable at either end.
  * @type {(input: string, text: string, previous: string | false, next: string | false) => Child}
  */

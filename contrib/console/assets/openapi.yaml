@@ -282,6 +282,17 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/SubscriptionList"}
         default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/jobs:
+    get:
+      operationId: jobs
+      summary: Count the messages that a group has not consumed, and list the first of one state or of each.
+      parameters:
+        - $ref: "#/components/parameters/group"
+        - {name: state, in: query, schema: {$ref: "#/components/schemas/JobState"}}
+        - $ref: "#/components/parameters/limit"
+      responses:
+        "200": {$ref: "#/components/responses/JobList"}
+        default: {$ref: "#/components/responses/Error"}
   /api/groups/{group}/lite-lag:
     get:
       operationId: liteLag
@@ -587,6 +598,7 @@ components:
     Trace: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Trace"}}}}
     GroupSettingsList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/GroupSettingsList"}}}}
     SubscriptionList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/SubscriptionList"}}}}
+    JobList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/JobList"}}}}
     LiteLagList: {description: Lite topics., content: {application/json: {schema: {$ref: "#/components/schemas/LiteLagList"}}}}
     TopicSettingsList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/TopicSettingsList"}}}}
     TransactionList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/TransactionList"}}}}
@@ -723,6 +735,7 @@ components:
         lastError: {type: string, description: Only PocketMQ's push consumer reports it.}
         due: {type: string, format: date-time, description: Of a scheduled message.}
         retryGroup: {type: string, description: Of a scheduled retry.}
+        state: {$ref: "#/components/schemas/JobState"}
     MessageList:
       type: object
       allOf: [{$ref: "#/components/schemas/Partial"}]
@@ -781,6 +794,24 @@ components:
         checks: {type: integer}
     Retention: {type: string, description: "A duration, never, or broker for the broker's retention.", example: 30d}
     LiteExpiration: {type: string, description: "After how long without a message a lite topic is deleted: 15m to 30d, or never.", example: 1h}
+    MaxAge: {type: string, description: "The age at which messages are deleted, consumed or not, or never. It replaces the retention.", example: 7d}
+    JobState: {type: string, enum: [waiting, running, retrying, scheduled, dead]}
+    JobList:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      required: [counts, jobs]
+      properties:
+        counts: {$ref: "#/components/schemas/JobCounts"}
+        jobs: {type: array, items: {$ref: "#/components/schemas/Message"}}
+    JobCounts:
+      type: object
+      required: [waiting, running, retrying, scheduled, dead]
+      properties:
+        waiting: {type: integer, format: int64}
+        running: {type: integer, format: int64}
+        retrying: {type: integer, format: int64}
+        scheduled: {type: integer, format: int64}
+        dead: {type: integer, format: int64}
     LiteGroup:
       type: object
       description: How a group reads lite topics. A change replaces all of these settings.
@@ -814,6 +845,7 @@ components:
         order: {type: boolean}
         retention: {$ref: "#/components/schemas/Retention"}
         liteExpiration: {$ref: "#/components/schemas/LiteExpiration"}
+        maxAge: {$ref: "#/components/schemas/MaxAge"}
     TopicSettingsList:
       type: object
       allOf: [{$ref: "#/components/schemas/Partial"}]
@@ -833,6 +865,7 @@ components:
         compacted: {type: boolean}
         retention: {$ref: "#/components/schemas/Retention"}
         liteExpiration: {$ref: "#/components/schemas/LiteExpiration"}
+        maxAge: {$ref: "#/components/schemas/MaxAge"}
     GroupChange:
       type: object
       properties:
@@ -889,6 +922,7 @@ components:
         brokers: {type: array, items: {type: string}, description: Broker groups. The default is all.}
         retention: {$ref: "#/components/schemas/Retention"}
         liteExpiration: {$ref: "#/components/schemas/LiteExpiration"}
+        maxAge: {$ref: "#/components/schemas/MaxAge"}
     Topic:
       type: object
       allOf: [{$ref: "#/components/schemas/Partial"}]

@@ -22,12 +22,13 @@ const choice = (label, name, value) => select(label, name, value ? 'yes' : 'no',
  */
 export const brief = text => text.replace(/(?<=m)0s$/, '').replace(/(?<=h)0m$/, '').replace(/^\d+h$/, h => (parseInt(h) % 24 ? h : `${parseInt(h) / 24}d`));
 
-/** @param {Pick<Schemas['TopicSettings'], 'queues' | 'type' | 'order' | 'retention' | 'liteExpiration'> & {writeQueues?: number}} t */
+/** @param {Pick<Schemas['TopicSettings'], 'queues' | 'type' | 'order' | 'retention' | 'liteExpiration' | 'maxAge'> & {writeQueues?: number}} t */
 const topicFields = t => [
   input(tr('Queues per broker group'), 'queues', t.queues, {type: 'number', min: 1, required: true}),
   t.writeQueues !== undefined && input(tr('Write queues'), 'writeQueues', t.writeQueues, {type: 'number', min: 1, required: true}),
   select(tr('Type for gRPC'), 'type', t.type, ['UNSPECIFIED', 'NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'PRIORITY', 'LITE', 'MIXED']),
   choice(tr('Ordered'), 'order', t.order), input(tr('Retention: 30d, never or broker'), 'retention', brief(t.retention)),
+  input(tr('Maximum age: 7d or never'), 'maxAge', brief(t.maxAge ?? '')),
   t.type === 'LITE' && input(tr('Lite topics expire: 1h or never'), 'liteExpiration', brief(t.liteExpiration ?? 'never')),
 ];
 

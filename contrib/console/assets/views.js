@@ -7,7 +7,7 @@ import {action, byteSize, count, el, link, moment, noNumber, queueName, reason, 
 import {eventList, eventsPage} from './events.js';
 import {tr} from './language.js';
 import {lessonsPage} from './lessons.js';
-import {messageList, pager, wholeBody} from './messages.js';
+import {jobTables, messageList, pager, wholeBody} from './messages.js';
 import {ownership, picture, roleOf, stateOf} from './picture.js';
 import {brief, groupForms, newGroup, newTopic, topicForms, yesNo} from './settings.js';
 
@@ -147,7 +147,8 @@ export const pages = {
       keptTable(s, k => k.topic === name), heading(tr('Settings')),
       table([tr('Broker group'), tr('Queues'), tr('Write queues'), tr('Permission'), tr('Type'), tr('Ordered'), tr('Compacted'), tr('Retention')],
         settings.brokers.map(t => [t.broker, t.queues, t.writeQueues, t.perm, t.liteExpiration ? tr('{0}, expiring after {1}', t.type,
-          brief(t.liteExpiration)) : t.type, yesNo(t.order), yesNo(t.compacted), brief(t.retention)]), tr('Unknown.')),
+          brief(t.liteExpiration)) : t.type, yesNo(t.order), yesNo(t.compacted),
+          t.maxAge ? tr('{0}, consumed or not', brief(t.maxAge)) : brief(t.retention)]), tr('Unknown.')),
       s.now.allowChanges && (system ? name.startsWith('%DLQ%') && topicForms(undefined) : topicForms(settings.brokers[0])),
     ];
   },
@@ -182,6 +183,7 @@ export const pages = {
         table([tr('Topic'), tr('Queue'), tr('Owner'), tr('Committed'), tr('Next offset'), tr('Lag')],
           g.queues.map(q => [q.topic, queueName(q), q.owners.join(', '), q.committed < 0 ? noNumber : q.committed, q.maxOffset, q.lag]), tr('No queues.')),
       ] : el('p', {class: 'muted'}, tr('It has no members and no offsets.'))),
+      g && await jobTables(s, path),
       settings?.lite && await liteTable(name, settings.lite), await subscriptionTable(s, name), keptTable(s, k => k.group === name),
       settings && el('p', {class: 'muted', 'data-key': 'settings'}, [!settings.consume && tr('May not consume'), settings.fifo && tr('FIFO'),
         tr('Up to {0} retries, unless a consumer sets its own limit', count(settings.maxRetries)),
