@@ -71,8 +71,7 @@ func (f *flusher) noteWritten(rolled bool) {
 			limit = maxUnsynced
 		}
 		if bytes, _ := f.log.Unsynced(); bytes > limit || f.backpressure.on.Load() {
-			f.urgent.Store(true)
-			f.signals.wakeFlusher()
+			f.syncEarly()
 		}
 	}
 	if rolled && f.cfg.RetentionBytes > 0 && f.log.Size() > f.cfg.RetentionBytes {
@@ -82,6 +81,12 @@ func (f *flusher) noteWritten(rolled bool) {
 		f.signals.prepareDue.Store(true)
 		f.signals.wakeJanitor()
 	}
+}
+
+// syncEarly starts a sync before the interval ends. It does not wait.
+func (f *flusher) syncEarly() {
+	f.urgent.Store(true)
+	f.signals.wakeFlusher()
 }
 
 // enqueueSync adds a written group to the next sync.

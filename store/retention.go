@@ -194,6 +194,10 @@ func (rt *retention) expired(files []*commitlog.File) (aged, forced int, force D
 		size = rt.log.Size() - limit
 	}
 	synced := rt.dispatcher.durable() // with Config.Confirming, only dispatched records count
+	awaitsSync := space > 0 && !rt.cfg.Throwaway && rt.log.Synced() < rt.log.Written()
+	if awaitsSync { // a burst could reach the limit within the flush interval
+		rt.flusher.syncEarly()
+	}
 	retention := rt.period()
 	cutoff := rt.pauses.cutoff(retention)
 	for n := range len(files) - 1 {

@@ -265,7 +265,7 @@ func TestAStartWithoutDurableStaysWithinItsLimit(t *testing.T) {
 		r.reopen(false)
 		for range 1300 {
 			r.sendMessage(pocketmq.Message{}, string(make([]byte, 4000)))
-			time.Sleep(time.Millisecond)
+			time.Sleep(50 * time.Microsecond) // the limit is reached before the first periodic flush
 		}
 		got := r.receive("T")
 		assert.Subset(t, got, numbers(5))

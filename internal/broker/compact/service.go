@@ -20,8 +20,8 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// carryRate is the size of a step, in bytes, after which a broker without slaves pauses for a whole
-// second. It limits the writes of a full broker whose consumers keep failing.
+// carryRate is the bytes per second, and the burst, that the cleaner of a broker without slaves copies in
+// small steps. It limits the writes of a full broker whose consumers keep failing.
 const carryRate = 512 << 10
 
 // Config holds the settings and the broker parts that compaction uses.
@@ -42,6 +42,7 @@ type Service struct {
 	due      chan store.Deletion // one slot: the store repeats it
 	carry    chan struct{}       // likewise
 	step     atomic.Int64        // the position up to which the running Carry needs a compaction; 0 = none
+	copied   atomic.Int64        // bytes that the running Carry has appended
 	requests chan request
 	writing  slowlock.Mutex                  // held during an append, and by Freeze
 	thaw     atomic.Pointer[func()]          // of the last Freeze; idempotent
@@ -92,7 +93,11 @@ func (s *Service) Unfrozen(ctx context.Context, f func() error) error {
 		return err
 	}
 	defer s.writing.Unlock()
-	return f()
+	st := s.Storage.Store()
+	before := st.Positions().Written
+	err := f()
+	s.copied.Add(st.BytesBetween(before, st.Positions().Written))
+	return err
 }
 
 // Due is the store's CompactionDue hook.
@@ -155,6 +160,7 @@ type worker struct {
 	overdue    bool          // the role began with compacted queues, which a downtime has left unchecked
 	complaint  string        // the last error logged
 	backoff    time.Duration // after the last failed Carry
+	paidAt     time.Time     // when the copies so far would have ended at carryRate
 }
 
 func (w *worker) run(ctx context.Context) {
@@ -224,6 +230,7 @@ func (w *worker) carryForward(ctx context.Context) (pause time.Duration) {
 	st := w.Storage.Store()
 	before := st.Positions().Written
 	w.step.Store(0)
+	w.copied.Store(0)
 	err := st.Carry(ctx, func(ctx context.Context, b *store.Batch) error { return w.write(ctx, b, store.ForCleaning) })
 	if upTo := w.step.Load(); upTo > 0 {
 		err = errors.Join(err, st.WithReserve(func() error { return w.compact(ctx, st.CompactedQueues(), upTo, store.ForCleaning) }))
@@ -232,7 +239,7 @@ func (w *worker) carryForward(ctx context.Context) (pause time.Duration) {
 		err = w.Replica.AwaitDispatched(ctx)
 		pause = time.Second
 		if w.Replica.Standalone() {
-			pause = min(time.Duration(st.BytesBetween(before, st.Positions().Written))*time.Second/carryRate, time.Second)
+			pause = w.pauseAfter(w.copied.Load())
 		}
 	}
 	if err == nil {
@@ -245,6 +252,15 @@ func (w *worker) carryForward(ctx context.Context) (pause time.Duration) {
 		w.backoff = min(w.backoff, store.DefaultCleanInterval)
 	}
 	return w.backoff
+}
+
+// pauseAfter returns the pause that keeps to carryRate after a step of some bytes. It is at most a second.
+func (w *worker) pauseAfter(bytes int64) time.Duration {
+	const burst = time.Second
+	cost := min(time.Duration(bytes)*time.Second/carryRate, time.Second)
+	owed := max(time.Until(w.paidAt), 0) + cost
+	w.paidAt = time.Now().Add(owed)
+	return max(owed-burst, 0)
 }
 
 // periodic compacts once the new records take half as much space as the survivors, which
@@ -334,6 +350,7 @@ func (w *worker) write(ctx context.Context, b *store.Batch, purpose store.Purpos
 	if err := w.writing.LockContext(ctx); err != nil {
 		return err
 	}
+	w.copied.Add(int64(b.Bytes()))
 	// Not ctx: it must not be written after the role has ended.
 	_, err := w.Replica.Append(w.env.Tasks.Context(), b, replication.Options{Wait: replication.NoWait, Purpose: purpose})
 	w.writing.Unlock()
