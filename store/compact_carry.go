@@ -219,8 +219,9 @@ func (c *carrier) move(needs []need, upTo int64, why DeletionReason) (errs error
 	if err := c.flusher.sync(c.ctx); err != nil { // see compactionRun.run
 		return errors.Join(errs, err)
 	}
-	errs = errors.Join(errs, c.retention.admit(&removal{why: why, rules: c.retention.rules(), below: below}))
-	c.retention.reportGaps(needs, upTo, floors, why)
+	r := &removal{why: why, rules: c.retention.rules(), below: below}
+	errs = errors.Join(errs, c.retention.admit(r))
+	c.retention.reportGaps(needs, upTo, floors, r)
 	for _, e := range needs {
 		floor, copied := floors[e.q]
 		from := max(e.from, e.q.Readable().Min)

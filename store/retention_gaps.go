@@ -59,8 +59,8 @@ func (e need) gaps(upTo, floor int64) (gaps []Range) {
 }
 
 // reportGaps passes to Config.Removed the gaps that sweeps up to a position leave. floors are those of the sweeps.
-func (rt *retention) reportGaps(needs []need, upTo int64, floors map[*consumequeue.Queue]int64, why DeletionReason) {
-	var calls []map[QueueID]Range // a call takes one range of each queue
+func (rt *retention) reportGaps(needs []need, upTo int64, floors map[*consumequeue.Queue]int64, r *removal) {
+	var calls []map[*consumequeue.Queue]Range // a call takes one range of each queue
 	for _, e := range needs {
 		floor, swept := floors[e.q]
 		if !swept || e.within == nil || rt.cfg.Removed == nil {
@@ -68,12 +68,12 @@ func (rt *retention) reportGaps(needs []need, upTo int64, floors map[*consumeque
 		}
 		for i, gap := range e.gaps(upTo, floor) {
 			if i == len(calls) {
-				calls = append(calls, make(map[QueueID]Range))
+				calls = append(calls, make(map[*consumequeue.Queue]Range))
 			}
-			calls[i][QueueID(e.q.Key)] = gap
+			calls[i][e.q] = gap
 		}
 	}
 	for _, queues := range calls {
-		rt.cfg.Removed(why, queues)
+		rt.reportRanges(queues, r.rules, r.why)
 	}
 }

@@ -183,26 +183,39 @@ func (rt *retention) report(r *removal, starts map[*consumequeue.Queue]int64) {
 	if rt.cfg.Removed == nil {
 		return
 	}
-	byReason := map[DeletionReason]map[QueueID]Range{DeletedForAge: {}, r.why: {}}
+	lost := make(map[*consumequeue.Queue]Range)
 	for q, start := range starts {
-		first := max(q.Readable().Min, q.Reported.Load())
-		if start = min(start, q.Bounds().Max); start <= first || q.IsCompacted() || rt.queues.Get(q.Key) != q {
-			continue
+		gone := Range{max(q.Readable().Min, q.Reported.Load()), min(start, q.Bounds().Max)}
+		if gone.Min < gone.Max && !q.IsCompacted() && rt.queues.Get(q.Key) == q {
+			lost[q] = gone
 		}
-		if own := r.rules[QueueID(q.Key)].Retention; own > 0 && r.why != DeletedForAge {
+	}
+	rt.reportRanges(lost, r.rules, r.why)
+	for q, gone := range lost {
+		q.Reported.Store(gone.Max)
+	}
+}
+
+// reportRanges calls Config.Removed. The reason for records that have outlived their queue's own retention is their age.
+func (rt *retention) reportRanges(lost map[*consumequeue.Queue]Range, rules map[QueueID]Rule, why DeletionReason) {
+	byReason := map[DeletionReason]map[QueueID]Range{DeletedForAge: {}, why: {}}
+	for q, gone := range lost {
+		id := QueueID(q.Key)
+		if own := rules[id].Retention; own > 0 && why != DeletedForAge {
 			young, err := rt.keptFrom(q, Rule{Retention: own}, DeletedForAge)
-			if young = min(young, start); err == nil && young > first { // after an error, all count as unexpired
-				byReason[DeletedForAge][QueueID(q.Key)], first = Range{first, young}, young
+			young = min(young, gone.Max)
+			if err == nil && young > gone.Min { // after an error, all count as unexpired
+				byReason[DeletedForAge][id] = Range{gone.Min, young}
+				gone.Min = young
 			}
 		}
-		if first < start {
-			byReason[r.why][QueueID(q.Key)] = Range{first, start}
+		if gone.Min < gone.Max {
+			byReason[why][id] = gone
 		}
-		defer q.Reported.Store(start)
 	}
-	for _, why := range slices.Compact([]DeletionReason{DeletedForAge, r.why}) {
-		if len(byReason[why]) > 0 {
-			rt.cfg.Removed(why, byReason[why])
+	for _, reason := range slices.Compact([]DeletionReason{DeletedForAge, why}) {
+		if len(byReason[reason]) > 0 {
+			rt.cfg.Removed(reason, byReason[reason])
 		}
 	}
 }
