@@ -352,6 +352,45 @@ func TestAConsumerResumesTheDiscardedTransactionsOfAFullBroker(t *testing.T) {
 	})
 }
 
+func TestDiscardedTransactionsAreResumedAboveALoweredLimit(t *testing.T) {
+	eachInBubble(t, map[string]string{"plain": "", "lite": "name"}, func(t *testing.T, liteTopic string) {
+		const count = 12
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1},
+			Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})}
+		deciding := func(state pocketmq.TransactionState) pocketmq.ProducerConfig {
+			check := func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) { return state, nil }
+			return pocketmq.ProducerConfig{Group: "shop", CompressOver: -1, CheckTransaction: check}
+		}
+		undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
+		c := run(t, cfg)
+		p := producer(t, c, deciding(pocketmq.TransactionUnknown))
+		m := pocketmq.Message{Topic: "T", LiteTopic: liteTopic, Body: make([]byte, 400<<10)}
+		for range count {
+			require.NoError(t, second(p.SendInTransaction(t.Context(), new(m), undecided)))
+		}
+		time.Sleep(200 * time.Second)
+		require.NoError(t, c.Close())
+
+		cfg.MaxBytes = smallLimit
+		c = run(t, cfg)
+		p = producer(t, c, deciding(pocketmq.TransactionCommit))
+		var handled atomic.Int64
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: liteTopic != "",
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
+				handled.Add(1)
+				return nil
+			})})
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic), MaxReconsume: 1000,
+			Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+				return pocketmq.RetryIn(c.Admin().ResumeTransaction(ctx, m), 30*time.Second)
+			})})
+		for began := time.Now(); handled.Load() < count; time.Sleep(time.Minute) {
+			require.Less(t, time.Since(began), count*4*time.Minute, "%d are handled", handled.Load())
+		}
+		requireWithin(t, time.Minute, "sends are refused", func() error { return second(p.Send(t.Context(), &m)) })
+	})
+}
+
 func TestAResumedTransactionIsAdmittedWithItsLightQueues(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
@@ -434,6 +473,9 @@ func TestAPopRetryKeepsOnlyItselfBeyondAMaximumAge(t *testing.T) {
 				}
 				time.Sleep(2 * time.Minute)
 				assert.EqualValues(t, 2, attempts.Load())
+				if holdsUpOthers := cfg.Orderly || cfg.LiteTopics; !holdsUpOthers {
+					assert.Empty(t, eventsOf[pocketmq.UnconsumedDeleted](&r.events))
+				}
 				require.NoError(t, r.send(20_000))
 				require.NoError(t, r.send(20_000))
 				time.Sleep(10 * time.Second)
@@ -454,6 +496,7 @@ func TestAFullEventLogNamesItsPoppedMessages(t *testing.T) {
 		require.NoError(t, co.Close())
 		time.Sleep(5 * time.Minute)
 		require.ErrorContains(t, r.send(200_000), fmt.Sprintf("%d popped messages of topic T for consumer group G", r.sent))
+		assert.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: int64(r.sent)}}, r.c.Master("broker-a").Status().Kept)
 		require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), "G", "T"))
 		requireWithin(t, time.Minute, "sends are refused", func() error { return r.send(200_000) })
 	})
@@ -469,6 +512,7 @@ func TestAnOverduePopRetryOutlastsAMaximumAge(t *testing.T) {
 		time.Sleep(time.Second)
 		require.NoError(t, co.Close())
 		time.Sleep(10 * time.Minute)
+		assert.Empty(t, eventsOf[pocketmq.UnconsumedDeleted](&r.events))
 		_, handled := r.consume(pocketmq.ConsumerConfig{Pop: true}, 0)
 		r.requireConsumed(handled)
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/fastforward"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // shifted applies a fast-forward to the due times that are kept in memory.
@@ -101,7 +102,7 @@ func (b *Broker) FastForward(ctx context.Context, d time.Duration) error {
 			return b.timers.Exclusively(ctx, func() error {
 				record := fastforward.Record(b.env.Name, d)
 				record.BornHost = b.addr
-				if err := b.log.Append(record); err != nil {
+				if err := b.log.AppendFor(store.ForReceipt, 0, record); err != nil {
 					return err
 				}
 				return b.log.CatchUp(ctx)

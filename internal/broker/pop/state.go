@@ -266,13 +266,25 @@ func (s *State) Sparse(k Key, from int64) (end int64, unfinished []int64) {
 	return end, unfinished
 }
 
+// Unfinished returns the offsets from first and below end that a group has popped and not finished, in order.
+func (s *State) Unfinished(k Key, first, end int64) (offsets []int64) {
+	s.view(k, func(q *queue) {
+		for e := range q.all() {
+			if first <= e.offset && e.offset < end {
+				offsets = append(offsets, e.offset)
+			}
+		}
+	})
+	return offsets
+}
+
 // InUse returns, for each group and queue, the first offset that retention must spare because
-// a consumer has popped it and may still finish it. With overdue, that includes abandoned messages.
-func (s *State) InUse(overdue bool) map[Key]int64 {
+// a consumer has popped it and may still finish it.
+func (s *State) InUse() map[Key]int64 {
 	first, abandoned := make(map[Key]int64), time.Now().Add(-sweepInterval).UnixMilli()
 	s.each(func(k Key, q *queue) {
 		for e := range q.all() {
-			if overdue || e.final() || e.deadline > abandoned {
+			if e.final() || e.deadline > abandoned {
 				first[k] = e.offset
 				break
 			}

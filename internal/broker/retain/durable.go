@@ -8,6 +8,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -188,13 +189,21 @@ func (p *Policy) restrict(r reader, scan durableScan) reader {
 		}
 	}
 	first := max(r.next, st.MinOffset(q.Topic, q.ID))
+	var popped []int64
 	if maxAge > 0 && r.lag > 0 {
 		young, _ := st.OffsetByTime(q.Topic, q.ID, time.Now().Add(-maxAge), store.LowerBoundary) // 0 after an error
+		popped = p.Pops.Unfinished(pop.Key{Group: r.group, Topic: q.Topic, Queue: q.ID}, first, min(young, end))
 		first = max(first, young)
 	}
 	r.within = kept.clip(first, end)
+	keptCount := r.within.clip(0, st.MaxOffset(q.Topic, q.ID)).count()
+	if len(popped) > 0 { // Policy.Rules leaves out the finished messages between them
+		old := kept.clip(popped[0], popped[len(popped)-1]+1)
+		r.within = r.within.union(old)
+		r.overAge = min(int64(len(popped)), old.count(), r.lag)
+	}
 	r.expired = len(r.within) == 0
-	r.lag = min(r.lag, r.within.clip(0, st.MaxOffset(q.Topic, q.ID)).count())
+	r.lag = min(r.lag, keptCount+r.overAge)
 	return r
 }
 

@@ -64,7 +64,7 @@ func (p *Policy) WhyFull() string {
 	}
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
-	if all := slices.Concat(p.backlogHolders(), p.poppedHolders(), p.pendingHolders(), p.queueHolders()); len(all) > 0 {
+	if all := slices.Concat(p.backlogHolders(), p.pendingHolders(), p.queueHolders()); len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
 		if p.isMostlyGarbage(all) {
@@ -96,21 +96,31 @@ func (p *Policy) backlogHolders() (list []holder) {
 	if !p.Meta.KeepsUnconsumed() {
 		return nil
 	}
-	messages, bytes := make(map[Backlog]int64), make(map[Backlog]int64)
-	for r := range p.readers() {
-		if r.lag > 0 && !r.expired && !r.repeated {
-			b := Backlog{Group: r.group, Topic: lite.Topic(r.queue.Topic).Owner()}
-			messages[b] += r.lag
-			bytes[b] += r.lag * p.meanSize(r.queue, r.next)
+	type part struct {
+		group, topic string
+		isOverAge    bool
+	}
+	messages, bytes := make(map[part]int64), make(map[part]int64)
+	add := func(r reader, n int64, isOverAge bool) {
+		if n > 0 {
+			key := part{r.group, lite.Topic(r.queue.Topic).Owner(), isOverAge}
+			messages[key] += n
+			bytes[key] += n * p.meanSize(r.queue, r.next)
 		}
 	}
-	for b, n := range messages {
-		list = append(list, p.backlogHolder(Backlog{b.Group, b.Topic, n}, bytes[b]))
+	for r := range p.readers() {
+		if !r.expired && !r.repeated {
+			add(r, r.lag-r.overAge, false)
+			add(r, r.overAge, true)
+		}
+	}
+	for key, n := range messages {
+		list = append(list, p.backlogHolder(Backlog{key.group, key.topic, n}, bytes[key], key.isOverAge))
 	}
 	return list
 }
 
-func (p *Policy) backlogHolder(b Backlog, bytes int64) holder {
+func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
 	keeps := fmt.Sprintf("BrokerConfig.KeepUnconsumed keeps %d", b.Messages)
 	if p.Meta.Mark.Any() {
 		keeps = fmt.Sprintf("the durable broker keeps %d", b.Messages)
@@ -118,6 +128,9 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64) holder {
 	what := fmt.Sprintf("messages of topic %s for consumer group %s", b.Topic, b.Group)
 	remedy := "consume or skip them (Admin.SkipBacklog)"
 	switch {
+	case isOverAge:
+		what = "popped " + what
+		remedy = "finish their retries, or skip them (Admin.SkipBacklog)"
 	case p.Meta.Mark.Any() && p.Meta.MaxAge(b.Topic) > 0 && !message.HoldsCopies(b.Topic):
 		what = fmt.Sprintf("messages of topic %s for its maximum age", b.Topic)
 		remedy = "wait, or lower that age"
@@ -132,26 +145,6 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64) holder {
 		remedy = deadLetterRemedy
 	}
 	return holder{keeps + " " + what, remedy, bytes}
-}
-
-// poppedHolders returns the popped messages of event logs, which stay beyond their maximum age.
-func (p *Policy) poppedHolders() (list []holder) {
-	messages, bytes := make(map[Backlog]int64), make(map[Backlog]int64)
-	for k, from := range p.popped() {
-		if p.Meta.MaxAge(k.Topic) == 0 {
-			continue
-		}
-		b := Backlog{Group: k.Group, Topic: lite.Topic(k.Topic).Owner()}
-		_, offsets := p.Pops.Sparse(k, from)
-		unfinished := max(int64(len(offsets)), 1) // a replay may hide them
-		messages[b] += unfinished
-		bytes[b] += unfinished * p.meanSize(store.QueueID{Topic: k.Topic, ID: k.Queue}, from)
-	}
-	for b, n := range messages {
-		what := fmt.Sprintf("the broker holds %d popped messages of topic %s for consumer group %s", n, b.Topic, b.Group)
-		list = append(list, holder{what, "finish their retries, or skip them (Admin.SkipBacklog)", bytes[b]})
-	}
-	return list
 }
 
 // meanSize estimates the bytes of a queue's records from an offset on.

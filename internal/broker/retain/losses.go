@@ -87,7 +87,9 @@ func (p *Policy) expectsAll(r reader) bool {
 		return true
 	}
 	declared := p.Records(r.group).Of(topic).State == protocol.SubscriptionDeclared
-	return declared || r.next > 0 || p.Meta.HasOffsets(r.group, topic)
+	config, _ := p.Meta.Groups.Get(r.group)
+	hadMembers := slices.Contains(config.Subscribed.Topics, topic) // a POP group has no offset before its first message
+	return declared || hadMembers || r.next > 0 || p.Meta.HasOffsets(r.group, topic)
 }
 
 // Missed is the metadata's hook of that name. The reason for the deletion is no longer known.

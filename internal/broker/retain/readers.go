@@ -24,6 +24,7 @@ type reader struct {
 	only      *selection // nil unless it needs only some messages from next on; see lightScanner
 	expiredAt time.Time  // of a subscription that still keeps its durable messages up to then
 	within    ranges     // nil unless it keeps only these offsets, and lag counts only those; see Policy.restrict
+	overAge   int64      // the part of lag that is popped, and so outlasts the topic's maximum age
 }
 
 // subscriber returns the reader of a subscription, without its queue.

@@ -9,11 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -85,7 +85,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		add(q, rule)
 	}
-	for k, from := range p.popped() {
+	for k, from := range p.Pops.InUse() {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
 		from = max(from, committed)
 		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from, p.poppedRange(k, from))
@@ -113,28 +113,6 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 	}
 	return rules
-}
-
-// popped is pop.State.InUse. A keeping broker also spares the overdue retries of an event log's subscriptions.
-func (p *Policy) popped() map[pop.Key]int64 {
-	first := p.Pops.InUse(false)
-	mayHaveLogs := p.Meta.KeepsUnconsumed() && len(p.Meta.Retentions()) > 0
-	if !mayHaveLogs {
-		return first
-	}
-	subscriptions := make(map[string]groups.Records)
-	for k, from := range p.Pops.InUse(true) {
-		if p.Meta.MaxAge(k.Topic) == 0 {
-			continue
-		}
-		if _, known := subscriptions[k.Group]; !known {
-			subscriptions[k.Group] = p.Subscriptions(p.Scope(k.Group))
-		}
-		if subscriptions[k.Group].Of(lite.Topic(k.Topic).Owner()).State != "" {
-			first[k] = from
-		}
-	}
-	return first
 }
 
 // poppedRange returns the offsets that popped messages may keep beyond their topic's maximum age, or nil for all.
@@ -173,6 +151,11 @@ func (p *Policy) Kept() []Backlog {
 		}
 		return r.lag
 	})
+}
+
+// KeepsOnlyCopies reports whether Kept has nothing but retries, dead letters and discarded transactions.
+func (p *Policy) KeepsOnlyCopies() bool {
+	return !slices.ContainsFunc(p.Kept(), func(b Backlog) bool { return !message.HoldsCopies(b.Topic) })
 }
 
 // Describe returns the first entries of Kept as text, for operators' tools.

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"errors"
 	"strconv"
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -59,19 +60,38 @@ func (s *Service) resume(ctx context.Context, _ *node.Session, q *protocol.Resum
 	if err != nil {
 		return nil, err
 	}
-	batch := s.Log.Storage.Store().NewBatch()
-	batch.Number(&s.State.NextIndex)
-	if err := batch.Add(&rec); err != nil {
-		return nil, err
-	}
-	opts := replication.Options{Wait: replication.NoWait, Purpose: store.ForReplacement} // its consumer finishes the discarded one next
-	if _, err := s.Log.Replica.Append(ctx, batch, opts); err != nil {
+	_, position, _ := message.ParseOffsetMsgID(q.MsgID) // preparedAgain has checked it
+	if err := s.appendResumed(ctx, &rec, position); err != nil {
 		return nil, err
 	}
 	if err := s.Log.Replica.AwaitDurable(ctx); err != nil {
 		return nil, err
 	}
 	return &protocol.ResumeCheckHalfMessageResponse{}, nil
+}
+
+// appendResumed stores the new transaction of the discarded one at a position. If that lacks space which
+// no other message can free, it is stored as a delivery. The next one then waits until it is consumed.
+func (s *Service) appendResumed(ctx context.Context, rec *message.Record, position int64) error {
+	write := func(purpose store.Purpose) error {
+		batch := s.Log.Storage.Store().NewBatch()
+		batch.Number(&s.State.NextIndex)
+		if err := batch.Add(rec); err != nil {
+			return err
+		}
+		_, err := s.Log.Replica.Append(ctx, batch, replication.Options{Wait: replication.NoWait, Purpose: purpose, Serves: position})
+		return err
+	}
+	err := write(store.ForReplacement)
+	if !errors.Is(err, protocol.ErrDiskFull) || !s.resumesAlone.CompareAndSwap(false, true) {
+		return err
+	}
+	defer s.resumesAlone.Store(false)
+	isLastResort := s.Log.CatchUp(ctx) == nil && s.State.Len() == 0 && s.KeepsOnlyCopies()
+	if !isLastResort {
+		return err
+	}
+	return write(store.ForDelivery)
 }
 
 // preparedAgain returns the prepared record for the offset message ID of a discarded one.

@@ -29,6 +29,8 @@ type Config struct {
 	State   *State
 	Members *groups.Registry
 	Events  Events
+	// KeepsOnlyCopies is that of retain.Policy.
+	KeepsOnlyCopies func() bool
 	// AwaitResume blocks while the broker is paused.
 	AwaitResume func(context.Context) error
 	// Shift returns by how many milliseconds the record at a position was fast-forwarded.
@@ -42,6 +44,9 @@ type Service struct {
 	locks  [61]lock // by position; see logstate.Log
 	checks atomic.Pointer[checkCounts]
 	scans  int // since Start; owned by the scan
+
+	resumesAlone atomic.Bool // see appendResumed
+
 	// resumeAt holds where the last scan left each producer group whose window was full, by
 	// Entry.Hash. The scan owns it.
 	resumeAt map[uint32]int64
