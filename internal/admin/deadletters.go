@@ -60,8 +60,8 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 				continue
 			}
 			if how.Resend {
-				hasFreedSpace := how.Delete && i == 0 && len(resolved) > 0
-				if err = a.resend(ctx, group, m, hasFreedSpace); err != nil {
+				awaitsSpace := how.Delete && i == 0 // otherwise deleting the resent ones frees some
+				if err = a.resend(ctx, group, m, awaitsSpace); err != nil {
 					batch, rest = batch[:i], batch[i:]
 					break
 				}
@@ -87,7 +87,7 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 	return resolved, readErr
 }
 
-// resend is ResendDeadLetter. With awaitsSpace, it gives a full broker the time to reclaim deleted dead letters.
+// resend is ResendDeadLetter. With awaitsSpace, it gives a full broker the time to reclaim its garbage.
 func (a *Admin) resend(ctx context.Context, group string, m *message.Ext, awaitsSpace bool) error {
 	const patience, pause = 20 * time.Second, 250 * time.Millisecond
 	began := time.Now()
