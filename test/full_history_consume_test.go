@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // fullGroup is a consumer group with at most one consumer, and its model. The keys are Message.Flag.
@@ -21,6 +23,7 @@ type fullGroup struct {
 	failure   handlerFailure // what the handler returns for every message; "" = nil
 	hasFailed bool           // the group may have dead letters
 	calls     int
+	expired   int            // reported as deleted for fullMix.MaxAge
 	owed      map[int32]bool // acknowledged, and neither consumed nor listed as a dead letter
 	givenUp   map[int32]bool // the handler has returned DeadLetter
 	// restarts counts the events that may repeat a message. firstSeen has its value at a message's first delivery.
@@ -30,6 +33,17 @@ type fullGroup struct {
 
 func newFullGroup(name string, kind readerKind) *fullGroup {
 	return &fullGroup{name: name, kind: kind, owed: make(map[int32]bool), givenUp: make(map[int32]bool), firstSeen: make(map[int32]int)}
+}
+
+func (g *fullGroup) lightQueue() string { return "%LMQ%" + g.name }
+
+func (h *fullHistory) lightQueues() (names []string) {
+	for _, g := range h.groups {
+		if g.kind == lightReader {
+			names = append(names, g.lightQueue())
+		}
+	}
+	return names
 }
 
 func (h *fullHistory) startGroup(g *fullGroup) {
@@ -46,7 +60,7 @@ func (h *fullHistory) startGroup(g *fullGroup) {
 	}
 	if g.kind == lightReader {
 		cfg.LightParent = "T"
-		cfg.Subscriptions = all(fullLightQueue)
+		cfg.Subscriptions = all(g.lightQueue())
 	}
 	g.consumer = consumer(h.t, h.c, cfg)
 }
@@ -172,10 +186,33 @@ func (h *fullHistory) deleteDeadLetters() {
 	}
 }
 
+// resendDeadLetters expects one call for each group to succeed, however full the broker is.
+func (h *fullHistory) resendDeadLetters() {
+	for _, g := range h.groups {
+		h.allowRepeats(g)
+		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, nil)
+		if len(resent) > 0 {
+			h.rec.Op("resend %d dead letters of group %s", len(resent), g.name)
+		}
+		require.NoError(h.t, err, "resend dead letters")
+	}
+}
+
+// startResumer resumes the discarded transactions.
+func (h *fullHistory) startResumer() *pocketmq.Consumer {
+	admin := h.c.Admin()
+	return consumer(h.t, h.c, pocketmq.ConsumerConfig{
+		Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic), MaxReconsume: 1 << 20,
+		Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+			return pocketmq.RetryIn(admin.ResumeTransaction(ctx, m), 5*time.Second)
+		}),
+	})
+}
+
 func (h *fullHistory) handledAll() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return !slices.ContainsFunc(h.groups, func(g *fullGroup) bool { return len(g.owed) > 0 })
+	return !slices.ContainsFunc(h.groups, func(g *fullGroup) bool { return len(g.owed) > g.expired })
 }
 
 // describeGroup lists what a group has not finished, by the model and by the broker.

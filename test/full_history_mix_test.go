@@ -82,6 +82,8 @@ const (
 	largestBody = 4 << 20
 	// longestWait is the longest delay of a message or a retry.
 	longestWait = 4 * time.Minute
+	// transactionImmunity is the time before the first check.
+	transactionImmunity = 20 * time.Second
 )
 
 // fullDelayLevels ends with the level of a message that waits for long.
@@ -107,6 +109,10 @@ type fullMix struct {
 	// RetentionBytes is 0 or less than the limit. It deletes nothing that is unconsumed.
 	RetentionBytes int64
 	Table          bool // a compacted topic shares the space
+	// MaxAge is that of topic T, or 0. It may delete messages, but must report them.
+	MaxAge   time.Duration
+	Discards bool // open transactions use up their checks, and are resumed when all faults end
+	Resends  bool // dead letters are resent when all faults end
 }
 
 func drawFullMix(rng *rand.Rand) fullMix {
@@ -141,15 +147,24 @@ func drawFullMix(rng *rand.Rand) fullMix {
 		m.RetentionBytes = smallLimit / 4
 	}
 	m.Table = rng.IntN(5) == 0
+	if rng.IntN(8) == 0 {
+		m.MaxAge = 10 * time.Second
+	}
+	mayStartAboveLimit := m.has(changeLimit) && !m.OnDisk // resuming one by one would exceed drainTime
+	m.Discards = rng.IntN(2) == 0 && !mayStartAboveLimit
+	m.Resends = rng.IntN(3) == 0
 	return m
 }
 
 func (m *fullMix) has(f fullFault) bool { return slices.Contains(m.Faults, f) }
 
-// drawReaders returns one or two groups. Every message has a reader.
+// drawReaders returns one or two groups, or one for each of four light queues. Every message has a reader.
 func drawReaders(rng *rand.Rand) []readerKind {
 	ofTopic := []readerKind{pullReader, pullReader, pullReader, popReader, popReader, popReader, orderlyReader, orderlyPopReader}
 	first := pick(rng, slices.Concat(ofTopic, []readerKind{liteReader, liteReader, liteReader, lightReader}))
+	if first == lightReader && rng.IntN(2) == 0 {
+		return slices.Repeat([]readerKind{first}, 4)
+	}
 	if rng.IntN(3) > 0 {
 		return []readerKind{first}
 	}

@@ -11,8 +11,6 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
-const fullLightQueue = "%LMQ%inbox"
-
 // fullBodies backs every body. The producer does not compress.
 var fullBodies = make([]byte, largestBody)
 
@@ -185,7 +183,7 @@ func (h *fullHistory) build(m fullMessage) pocketmq.Message {
 	msg := pocketmq.Message{Topic: "T", Body: fullBodies[:m.size]}
 	switch {
 	case m.route == lightRoute:
-		msg.LightQueues = []string{fullLightQueue}
+		msg.LightQueues = h.lightQueues()
 	case m.route == liteRoute && m.waitsLong:
 		msg.LiteTopic = "waits"
 	case m.route == liteRoute:

@@ -21,6 +21,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // The promises of a full broker, in virtual time.
@@ -125,6 +126,9 @@ func (h *fullHistory) drawOperations() (operations []func()) {
 		operations = append(operations, h.writeTable)
 		more = append(more, h.writeTable)
 	}
+	if h.rng.IntN(4) == 0 {
+		operations = append(operations, h.fastForward)
+	}
 	for range h.rng.IntN(3) {
 		operations = append(operations, pick(h.rng, more))
 	}
@@ -140,13 +144,20 @@ func (h *fullHistory) start() {
 		broker.CommitLogFileSize = size / 64
 		broker.FreeBytes = func(dir string) (int64, error) { return max(size-h.taken.Load()-diskUsage(dir), 0), nil }
 	}
+	if h.mix.Discards {
+		broker.TransactionMaxChecks = 2
+	}
+	var maxAges map[string]time.Duration
+	if h.mix.MaxAge > 0 {
+		maxAges = map[string]time.Duration{"T": h.mix.MaxAge}
+	}
 	timings := pocketmq.Timings{
 		DelayLevels: fullDelayLevels, RetryLevels: h.mix.RetryLevels, OrderlySuspend: 5 * time.Second,
-		TransactionScan: 20 * time.Second, TransactionImmunity: 20 * time.Second,
+		TransactionScan: 20 * time.Second, TransactionImmunity: transactionImmunity,
 	}
 	c, err := startCluster(h.t.Context(), h.t, pocketmq.ClusterConfig{
 		Dir: h.dir, Durable: true, Topics: map[string]int{"T": 2}, Groups: pair(0, broker),
-		Timings: timings, Logger: h.rec.Logger(), OnEvent: h.onEvent,
+		TopicMaxAge: maxAges, Timings: timings, Logger: h.rec.Logger(), OnEvent: h.onEvent,
 	})
 	require.NoError(h.t, err)
 	h.c = c
@@ -156,11 +167,21 @@ func (h *fullHistory) start() {
 }
 
 func (h *fullHistory) onEvent(e pocketmq.Event) {
-	switch e.(type) {
-	case pocketmq.UnconsumedDeleted, pocketmq.TransactionDiscarded:
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.violateLocked("messages are lost: %T%+v", e, e)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch e := e.(type) {
+	case pocketmq.TransactionDiscarded:
+		if !h.mix.Discards {
+			h.violateLocked("a transaction is discarded: %+v", e)
+		}
+	case pocketmq.UnconsumedDeleted:
+		i := slices.IndexFunc(h.groups, func(g *fullGroup) bool { return g.name == e.Group })
+		mayExpire := h.mix.MaxAge > 0 && i >= 0 && !message.HoldsCopies(e.Topic)
+		if mayExpire {
+			h.groups[i].expired += int(e.Messages)
+		} else {
+			h.violateLocked("messages are lost: %+v", e)
+		}
 	}
 }
 
@@ -256,6 +277,20 @@ func (h *fullHistory) outage() {
 	h.setFailure("")
 }
 
+// fastForward makes the waiting messages of a full broker due.
+func (h *fullHistory) fastForward() {
+	if lacksDisk := h.taken.Load() > 0; lacksDisk {
+		return
+	}
+	h.stopGroups()
+	h.sendUntilRefused()
+	if slices.Contains(h.mix.Timings, inOpenTransaction) { // each first check would be a step that reads them all
+		h.sleep(transactionImmunity)
+	}
+	h.rec.Op("fast-forward")
+	require.NoError(h.t, h.c.FastForward(h.t.Context(), time.Minute))
+}
+
 // kill leaves the clients running.
 func (h *fullHistory) kill() {
 	h.rec.Op("kill the broker")
@@ -349,8 +384,15 @@ func (h *fullHistory) drain() {
 	h.setDecides(true)
 	h.startGroups()
 	h.checkTable()
+	if h.mix.Discards {
+		defer h.startResumer().Close()
+	}
 	finished := h.within(began.Add(drainTime), func() bool {
-		h.deleteDeadLetters()
+		if h.mix.Resends {
+			h.resendDeadLetters()
+		} else {
+			h.deleteDeadLetters()
+		}
 		return h.emptyTable() && h.handledAll() && h.brokerAgrees()
 	})
 	if !finished {
@@ -364,6 +406,12 @@ func (h *fullHistory) drain() {
 func (h *fullHistory) brokerAgrees() bool {
 	status := h.c.Broker("broker-a", 0).Status()
 	if status.OpenTransactions > 0 || status.PendingTimers > 0 {
+		return false
+	}
+	awaitsResumer := func(k pocketmq.KeptMessages) bool {
+		return k.Topic == message.DiscardedTransactionTopic || k.Group == "resumer"
+	}
+	if slices.ContainsFunc(status.Kept, awaitsResumer) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Second)
@@ -404,8 +452,8 @@ func (h *fullHistory) refill() {
 	h.stopGroups()
 	m := fullMessage{size: 32 << 10, route: h.mix.Routes[0], timing: atOnce}
 	wanted := h.limit / 2
-	if m.route != plainRoute { // it may take a second copy
-		wanted /= 2
+	if m.route != plainRoute { // it may take a copy for each queue
+		wanted /= int64(1 + max(len(h.lightQueues()), 1))
 	}
 	h.rec.Op("send a new backlog of %d KiB", wanted>>10)
 	for sent := int64(0); sent < wanted; sent += int64(m.size) {
