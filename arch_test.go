@@ -103,6 +103,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/truncate":           {},
 	"internal/datadir":            {"internal/statefile": "the broker groups of compacted topics", "internal/vfs": "its locks"},
 	"internal/deadline":           {},
+	"internal/lastrun":            {"internal/statefile": "the checksum of its mark", "internal/vfs": "writes that file"},
 	"internal/metrics":            {},
 	"internal/neterr":             {},
 	"internal/bufpool":            {},
@@ -205,6 +206,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":        "sessions, routes and heartbeats",
 	},
 	"internal/consume": {
+		"internal/lastrun":   "an invisible time may outlast the run",
 		"internal/risk":      "warnings that threaten messages",
 		"internal/remark":    "the remarks for corrupt data",
 		"internal/slowlock":  "one change of a receipt at a time",
@@ -247,6 +249,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	".": {
 		"internal/risk":               "warnings that threaten messages",
+		"internal/lastrun":            "whether the clients end with the process",
 		"internal/inprocess":          "a service sees the injected faults",
 		"internal/lite":               "the names and group settings of lite topics",
 		"internal/apache":             "the policy of a mode",
@@ -511,7 +514,7 @@ var serverLayers = [][]string{
 	{"internal/chaos"},
 	{"internal/inject", "internal/settings", "internal/broker/statemark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
 	{"internal/backup", "internal/incarnation", "internal/brokerlist", "internal/snapshot"},
-	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/slowlock", "internal/remark", "internal/risk", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/sharedsend", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/apache", "internal/lastrun", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/slowlock", "internal/remark", "internal/risk", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/sharedsend", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.

@@ -348,7 +348,7 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,
-		MaxLightQueues: cfg.MaxLightQueues, Unconfigured: w.unconfigured,
+		MaxLightQueues: cfg.MaxLightQueues, Unconfigured: w.unconfigured, Run: w.run,
 		ClusterDir: w.clusterDir, UpdatableKeys: cfg.UpdatableKeys, Policy: cfg.policy(),
 		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
 		RetryLevels: len(t.RetryLevels), CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,

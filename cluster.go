@@ -26,6 +26,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/inject"
+	"github.com/pocketmq/pocketmq/internal/lastrun"
 	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/risk"
@@ -77,6 +78,7 @@ type wiring struct {
 	hasGroup   func(name string) bool
 	clusterDir string
 	locks      *datadir.Locks
+	run        *lastrun.Run
 
 	// For brokers only.
 	groupSize    int                    // members of the broker group; 0 = unknown
@@ -97,6 +99,10 @@ const clusterLabel = "pocketmq-cluster"
 // name server and every slave without a backlog is in sync. After an error nothing
 // is left running. ctx limits the start only. In memory it takes no virtual time
 // unless a slave has to catch up.
+//
+// If the previous run on ClusterConfig.Dir was in memory and had no Service, its clients have ended with it.
+// The messages that they had popped are then redelivered at once, and their open transactions are checked
+// as soon as a producer of the group runs. Waits that they had requested stay.
 //
 // If another cluster runs one of its brokers in ClusterConfig.Dir, it returns ErrInUse and changes nothing.
 func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
@@ -151,6 +157,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	c.wire.run = c.beginRun()
 	if c.stored, err = datadir.Members(c.dir); err != nil {
 		return err
 	}
@@ -444,6 +451,7 @@ func (c *Cluster) closeAll() error {
 	if c.network != nil {
 		c.network.release()
 	}
+	c.wire.run.End()
 	errs = append(errs, c.wire.events.close(), c.wire.locks.Release())
 	if c.wire.ephemeral {
 		errs = append(errs, vfs.RemoveAll(c.dir))

@@ -234,7 +234,10 @@ type ConsumerConfig struct {
 	// setting never applies.
 	MaxReconsume int
 
-	ConsumeTimeout time.Duration // without Orderly, a message handled for this long is sent back at level 3 and its result ignored [15 min] (consumeTimeout)
+	// ConsumeTimeout is how long a handler may have a message without Orderly; -1 = no limit [15 min]
+	// (consumeTimeout). The message is then sent back at level 3. The handler is not cancelled, and its
+	// result is ignored. For long jobs also set Pop: with pulls, one stops its queue at MaxSpan.
+	ConsumeTimeout time.Duration
 	CloseTimeout   time.Duration // Close waits this long for handlers [10 s] (awaitTerminationMillisWhenShutdown; 0)
 
 	Timings Timings
@@ -322,7 +325,8 @@ func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*C
 	if cfg.MaxReconsume > math.MaxInt32 {
 		p.add("MaxReconsume is %d, must be at most %d", cfg.MaxReconsume, math.MaxInt32)
 	}
-	positive(&p, "ConsumeTimeout", &cfg.ConsumeTimeout, defaultConsumeTimeout)
+	defaultOrNone(&p, "ConsumeTimeout", cfg.ConsumeTimeout)
+	cfg.ConsumeTimeout = cmp.Or(cfg.ConsumeTimeout, defaultConsumeTimeout)
 	positive(&p, "CloseTimeout", &cfg.CloseTimeout, node.CloseTimeout)
 	cfg.Timings.validate(&p)
 	if err := p.err(); err != nil {
@@ -481,13 +485,17 @@ func maxReconsume(n int) int {
 // Shutdown stops pulling, waits for running handlers, commits their results as they
 // finish, and leaves the group.
 //
-// It returns as soon as ctx ends. Without a deadline, unresponsive brokers get 3 s.
+// It stops waiting when ctx ends. Without a deadline, unresponsive brokers get 3 s.
 // Handlers still running when ctx ends are cancelled. The error then matches
 // ErrHandlersRunning and describes them, and a later Close waits for them.
 //
+// With POP or Orderly it then takes up to 1 s more to hand their messages back, which uses up no
+// attempt. An orderly handler that does not return within 500 ms keeps its queue or lite topic until
+// its lock or invisible time expires.
+//
 // If a final offset may not have been stored, the error names the queue and matches the
 // cause (ErrUnreachable, ErrUnknownOutcome, ctx's error). Messages since the previous
-// commit are then redelivered. Nothing is stored if ctx has already ended.
+// commit are then redelivered. Except for that hand-back, nothing is stored once ctx has ended.
 //
 // A concurrent Close takes over, with its own time limits. A second Shutdown waits for
 // the first until its own ctx ends.

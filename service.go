@@ -20,7 +20,10 @@ type Service interface {
 // StartService calls start, and closes its result with the cluster, before the brokers. start
 // gets the cluster's config with the defaults filled in, and must not modify its maps, slices
 // or ACL. Most programs call grpcproxy.Start instead.
+//
+// A service may have clients in other processes, so the next StartCluster keeps all invisible times.
 func (c *Cluster) StartService(ctx context.Context, start func(context.Context, ClusterConfig) (Service, error)) error {
+	c.expose()
 	s := &runningService{cfg: c.cfg, start: start}
 	s.cfg.Timings, s.life.Name = c.cfg.Timings.withDefaults(), "service"
 	s.cfg.Logger = c.warnings.Logger(c.log)

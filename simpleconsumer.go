@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/consume"
+	"github.com/pocketmq/pocketmq/internal/lastrun"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -133,12 +134,17 @@ func (c *SimpleConsumer) Unsubscribe(ctx context.Context, topic string) error {
 // from the group for invisible; 0 means the config's InvisibleDuration. Topics and brokers
 // take turns. It keeps waiting while a broker is down.
 //
+// A duration other than 0 also outlasts the restart of an embedded cluster; see StartCluster.
+//
 // Errors: ctx.Err(), ErrNotStarted, ErrClosed, ErrInvalidConfig for a bad argument, and a
 // broker's refusal such as ErrNoPermission. If ctx ends during a request, its messages are
 // handed back and use up no attempt.
 func (c *SimpleConsumer) Receive(ctx context.Context, max int, invisible time.Duration) ([]*ReceivedMessage, error) {
 	if err := c.impl.Life.Check(); err != nil {
 		return nil, err
+	}
+	if invisible != 0 {
+		ctx = lastrun.WithLasting(ctx)
 	}
 	if invisible = cmp.Or(invisible, c.invisible); max < 1 || invisible < time.Millisecond {
 		return nil, protocol.Tagged(fmt.Sprintf("receive of %d messages, invisible for %v: request at least 1 message and 1ms",

@@ -6,6 +6,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/inprocess"
+	"github.com/pocketmq/pocketmq/internal/lastrun"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/internal/memnet"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -26,18 +28,19 @@ import (
 type MemoryNetwork struct {
 	net   Transport
 	rules *linkfault.Rules
+	runs  *lastrun.Network
 }
 
 // InMemory returns an empty network.
 func InMemory() *MemoryNetwork {
 	n := memnet.New()
-	return &MemoryNetwork{n, n.Rules}
+	return &MemoryNetwork{n, n.Rules, new(lastrun.Network)}
 }
 
 // networkOf returns the links of t, or nil for a custom Transport.
 func networkOf(t Transport) *MemoryNetwork {
 	if links := tcpLinks(t); links != nil {
-		return &MemoryNetwork{t, links.Rules}
+		return &MemoryNetwork{t, links.Rules, lastrun.Exposed()}
 	}
 	n, _ := t.(*MemoryNetwork)
 	return n
@@ -109,6 +112,9 @@ func (n *MemoryNetwork) DialNameServer(ctx context.Context, d protocol.Dial) (pr
 
 // DialBroker implements Transport.
 func (n *MemoryNetwork) DialBroker(ctx context.Context, d protocol.Dial) (protocol.BrokerConn, error) {
+	if inprocess.DirectCalls(ctx) { // a gRPC endpoint, which need not be a service of the cluster
+		n.runs.Expose()
+	}
 	return n.net.DialBroker(ctx, d)
 }
 

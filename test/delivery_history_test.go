@@ -21,7 +21,7 @@ import (
 // TestDeliveryHistories runs sends and admin changes on a lone broker, both kinds of pair
 // and a group with failover, under kills, power loss and name-server restarts. Every
 // message that is stored in the end must have reached every subscribed reader. A
-// changingGroup and a busyTenant work at the same time.
+// changingGroup and a busyTenant work at the same time. A restartPhase follows.
 func TestDeliveryHistories(t *testing.T) {
 	t.Parallel()
 	synchronous := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}
@@ -37,6 +37,7 @@ func TestDeliveryHistories(t *testing.T) {
 		h.run(rec.Seed)
 		h.check()
 		progressPhase{c: h.c, running: []string{"shared"}, topic: "T", retention: deliveryRetention}.run(t, rec)
+		runRestartPhase(t, rec, h.c, cfg)
 	})
 }
 

@@ -54,6 +54,7 @@ type expectation struct {
 type stateHistory struct {
 	t        *testing.T
 	rec      *testenv.Run
+	cfg      pocketmq.ClusterConfig
 	c        *pocketmq.Cluster
 	p        *pocketmq.Producer
 	events   eventLog
@@ -74,10 +75,11 @@ func newStateHistory(t *testing.T, rec *testenv.Run, flush pocketmq.FlushMode) *
 	if h.failover = h.members == 3; h.failover {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
-	h.c = run(t, pocketmq.ClusterConfig{
+	h.cfg = pocketmq.ClusterConfig{
 		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1, "popped": 2}, Groups: pair(int(h.members-1), cfg),
 		Timings: pocketmq.Timings{TransactionScan: 3 * time.Second, TransactionImmunity: 2 * time.Second, DelayLevels: []time.Duration{time.Second, 5 * time.Second, time.Minute, time.Hour}},
-	})
+	}
+	h.c = run(t, h.cfg)
 	h.p = producer(t, h.c, pocketmq.ProducerConfig{Group: "shop", Retries: -1, CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 		h.mu.Lock()
 		defer h.mu.Unlock()

@@ -22,7 +22,7 @@ import (
 
 // TestPopHistories runs the POP workload of TestLogStateHistories with asynchronous flush.
 // Every fourth seed has no faults, and the others have all but power loss. Every fifth pops
-// in order. A changingGroup and a busyTenant work at the same time.
+// in order. A changingGroup and a busyTenant work at the same time. A restartPhase follows.
 func TestPopHistories(t *testing.T) {
 	t.Parallel()
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(2, 4)), func(t *testing.T, rec *testenv.Run) {
@@ -37,6 +37,7 @@ func TestPopHistories(t *testing.T) {
 		changing.check(true)
 		tenant.check(true)
 		h.checkProgress()
+		runRestartPhase(t, rec, h.c, h.cfg)
 	})
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/dropin"
 	"github.com/pocketmq/pocketmq/internal/inject"
+	"github.com/pocketmq/pocketmq/internal/lastrun"
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/originprops"
@@ -70,6 +71,7 @@ type Config struct {
 	Faults    *inject.Faults // may be nil
 	Chaos     *chaos.Engine  // may be nil
 	Watch     *node.Watch    // may be nil
+	Run       *lastrun.Run   // may be nil
 	Events    Events
 	// Siblings returns the latest instance of every broker of a Cluster; nil outside one.
 	Siblings   func() []*Broker
@@ -170,6 +172,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	if err := b.meta.SaveMark(); err != nil { // likewise
 		env.Log.Error("the setting Durable is not recorded yet: do not start the directory without it", "err", err, risk.Unprotected())
 	}
+	b.pop.Orphans, b.transactions.Orphans = cfg.Run.Join(env.Name, cfg.Metadata.Dir, env.Log)
 	started := make(chan struct{})
 	defer close(started)
 	if err := b.replica.Start(ctx, b.addr, b.roleHooks(started)); err != nil {

@@ -86,7 +86,7 @@ type Config struct {
 	// MaxReconsume is the number of retries before a message becomes a dead letter. GroupMaximum
 	// applies the consumer group's setting, or with Orderly no limit. Java: maxReconsumeTimes.
 	MaxReconsume int
-	// ConsumeTimeout is how long a handler may have a message before it is sent back. It is
+	// ConsumeTimeout is how long a handler may have a message before it is sent back; -1 = no limit. It is
 	// ignored with Orderly and Broadcasting. Java: consumeTimeout.
 	ConsumeTimeout time.Duration
 	CloseTimeout   time.Duration // how long Close waits for cancelled handlers

@@ -27,6 +27,8 @@ type flow struct {
 	behind     bool  // the last pull left messages, or brought more than PullBatchSize
 	recordSize int64 // average of the last response with records
 	reserved   int64 // bytes, for the next pull or the one in flight
+
+	spanReported bool // see watchSpan
 }
 
 // flowControl decides when a queue is pulled, and for how many messages.

@@ -11,6 +11,17 @@ const lateLevel = 3
 
 var errOverdue = errors.New("the handler did not return within ConsumeTimeout")
 
+// timesOut reports whether ConsumeTimeout limits the handlers.
+func (c *Config) timesOut() bool { return !c.Orderly && c.ConsumeTimeout > 0 }
+
+// explainTimeout warns at the first handler that is overdue.
+func (re *redelivery) explainTimeout() {
+	if !re.timedOut.Swap(true) {
+		re.log.Warn("a message is redelivered while its handler still runs: for long jobs, raise ConsumeTimeout or set it to -1",
+			"timeout", re.cfg.ConsumeTimeout)
+	}
+}
+
 // overdueLoop sends back the messages that a handler has had for ConsumeTimeout. The handler's
 // result is then ignored. Java: ConsumeMessageConcurrentlyService.cleanExpireMsg.
 //
@@ -67,6 +78,7 @@ func (re *redelivery) endOverdue(now time.Time) (next time.Time) {
 		re.spawnSenders(broker, n)
 	}
 	for _, o := range found {
+		re.explainTimeout()
 		re.log.Warn("handler exceeded ConsumeTimeout, sending its messages back",
 			"queue", o.h.queue, "offset", o.first.offset, "messages", o.n, "timeout", re.cfg.ConsumeTimeout)
 	}

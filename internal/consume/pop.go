@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/lastrun"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/risk"
 	"github.com/pocketmq/pocketmq/message"
@@ -363,8 +364,12 @@ func (pp *popper) popFor(ctx context.Context, h *heldQueue, most int, invisible 
 	var msgs []Popped
 	result := make(chan error)
 	pp.run(func() {
+		popCtx := pp.tasks.settleCtx
+		if lastrun.Lasting(ctx) {
+			popCtx = lastrun.WithLasting(popCtx)
+		}
 		var err error
-		msgs, _, err = pp.pop(pp.tasks.settleCtx, h, most, 0, invisible)
+		msgs, _, err = pp.pop(popCtx, h, most, 0, invisible)
 		select {
 		case result <- err:
 			return

@@ -135,14 +135,22 @@ func (pp *popper) renewAll() {
 	}
 }
 
-// abandon hands back the messages of a topic, and ignores the results of their running handlers. An
-// ordered queue stays with its handler.
+// holdsMessages reports whether the workers have popped messages, or are about to.
+func (pp *popper) holdsMessages() bool {
+	pp.table.mu.Lock()
+	defer pp.table.mu.Unlock()
+	return len(pp.leases) > 0 || pp.prefetch.pops > 0
+}
+
+// abandon hands back the messages of a topic, or of all topics for "", and ignores the results of their
+// running handlers. An ordered queue stays with its handler.
 func (pp *popper) abandon(topic string) {
 	pp.table.mu.Lock()
 	defer pp.table.mu.Unlock()
 	pp.returnPrefetchedLocked()
 	for l := range pp.leases {
-		if l.batches[0].h.queue.Topic == topic && !pp.cfg.Orderly {
+		matches := topic == "" || l.batches[0].h.queue.Topic == topic
+		if matches && !pp.cfg.Orderly {
 			l.abandoned = true
 			pp.renewNowLocked(l)
 		}
@@ -168,6 +176,7 @@ func (pp *popper) renew(b *popBatch) {
 		return
 	}
 	if overdue {
+		pp.redelivery.explainTimeout()
 		pp.settle(b, RetryAfter(errOverdue, lateLevel))
 		return
 	}

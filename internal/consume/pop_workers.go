@@ -91,7 +91,7 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 			}
 		}
 	}
-	if !wp.cfg.Orderly {
+	if wp.cfg.timesOut() {
 		b.overdue = now.Add(max(wp.cfg.ConsumeTimeout, wp.cfg.Invisible))
 	}
 	w.h, w.claimedAt, b.h.lastDelivery = b.h, now, now

@@ -103,6 +103,7 @@ func (pl *puller) awaitRoom(ctx context.Context, h *heldQueue) bool {
 			node.Signal(pl.locks.missing)
 		}
 		select {
+		case <-pl.flow.watchSpan(h):
 		case <-h.room:
 		case <-ctx.Done():
 		}

@@ -93,7 +93,7 @@ func (r *run) activate(joined outcome) {
 		r.tasks.spawn(r.workers.work)
 	}
 	r.tasks.spawn(r.redelivery.retryLoop)
-	if !r.cfg.Orderly && !r.cfg.Polled && r.cfg.Model == protocol.Clustering {
+	if r.cfg.timesOut() && !r.cfg.Polled && r.cfg.Model == protocol.Clustering {
 		r.tasks.spawn(r.redelivery.overdueLoop)
 	}
 	r.tasks.spawn(r.commits.loop)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
@@ -39,6 +40,7 @@ const GroupMaximum = -1
 // acknowledged its copy. An unknown outcome can thus duplicate a message but never lose it.
 type redelivery struct {
 	shared
+	timedOut  atomic.Bool // see explainTimeout
 	flow      *flowControl
 	commits   *committer
 	decoder   *decoder

@@ -14,6 +14,10 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// handBackTime is how long a Shutdown whose ctx has ended waits for cancelled handlers, and then for
+// brokers, if other members would otherwise have to wait for an invisible time or a lock.
+const handBackTime = 500 * time.Millisecond
+
 // errStopping is returned by a Shutdown whose ctx ended while it waited for another call.
 var errStopping = errors.New("another Shutdown or Close is in progress")
 
@@ -74,7 +78,6 @@ func (r *run) drain(ctx context.Context) {
 		return
 	}
 	handlers, callbacks, unfinished := r.left()
-	r.tasks.cancelSettle()
 	switch {
 	case handlers > 0:
 		r.result.running = r.cfg.opError("shutdown", fmt.Errorf("%d handlers cancelled while they ran, %d messages pulled but unfinished; "+
@@ -82,7 +85,28 @@ func (r *run) drain(ctx context.Context) {
 	case callbacks > 0 && !node.IsClosed(r.tasks.exited):
 		r.result.running = r.cfg.opError("shutdown", fmt.Errorf("%s: %w: %w", r.stuck(), protocol.ErrHandlersRunning, ctx.Err()))
 	}
+	switch {
+	case r.popper.holdsMessages():
+		r.tasks.cancelHandlers(protocol.ErrClosed)
+		r.awaitExit(handBackTime)
+		r.popper.abandon("")
+		r.awaitExit(handBackTime)
+	case r.locks.enabled && handlers > 0:
+		r.tasks.cancelHandlers(protocol.ErrClosed)
+		r.awaitExit(handBackTime)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(r.tasks.base, handBackTime) // to unlock the queues
+		defer cancel()
+	}
+	r.tasks.cancelSettle()
 	r.finish(ctx, handlers+callbacks == 0, tried) // without user code, the loops exit promptly
+}
+
+// awaitExit reports whether the goroutines of a halted run exit within a time.
+func (r *run) awaitExit(limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(r.tasks.base, limit)
+	defer cancel()
+	return waitFor(ctx, r.tasks.exited)
 }
 
 // finish leaves the group, publishes the result and returns the commits that failed. With wait,
@@ -107,9 +131,7 @@ func (r *run) finish(ctx context.Context, wait bool, tried map[string]error) []f
 
 // awaitCancelled waits up to CloseTimeout for the goroutines of a halted run.
 func (r *run) awaitCancelled() error {
-	ctx, cancel := context.WithTimeout(r.tasks.base, r.cfg.CloseTimeout)
-	defer cancel()
-	if waitFor(ctx, r.tasks.exited) {
+	if r.awaitExit(r.cfg.CloseTimeout) {
 		return nil
 	}
 	return r.cfg.opError("close", fmt.Errorf("%s %v after their context was cancelled; return when it ends, or raise CloseTimeout: %w",

@@ -179,7 +179,7 @@ func (s *Service) lookup(q *queue, a *protocol.Ack, now int64) (*entry, error) {
 		why = "names no unacknowledged message; it was used, it has expired, or the group was reset"
 	case e.popTime != r.PopTime.UnixMilli():
 		why = "was replaced by a later delivery or change of the invisible time; use the latest receipt"
-	case s.State.expiry(e) <= now:
+	case !s.State.accepts(e, now):
 		why = "expired at " + time.UnixMilli(s.State.expiry(e)).UTC().Format(time.RFC3339Nano) + "; use a longer invisible time, or extend it"
 	default:
 		return e, nil
@@ -218,7 +218,7 @@ func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *p
 				if e.offset > max(q.LastOffset, q.Receipt.Offset) {
 					break
 				}
-				if !e.closed && e.popTime == q.Receipt.PopTime.UnixMilli() && s.State.expiry(&e) > validAt {
+				if !e.closed && e.popTime == q.Receipt.PopTime.UnixMilli() && s.State.accepts(&e, validAt) {
 					e.deadline, e.changed, e.suspended = deadlineAfter(now, invisible), !q.Renew, q.Suspend
 					c.leased = append(c.leased, e)
 				}

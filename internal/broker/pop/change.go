@@ -32,6 +32,8 @@ type entry struct {
 	suspended  bool // at the consumer's request, this delivery uses up no attempt
 	behind     bool // an ordered pop delivered it after a message that is not acknowledged
 	counted    bool // it uses up an attempt although it is behind
+	lasting    bool // the application has requested the invisible time of this pop, so it is never orphaned
+	orphaned   bool // its consumer has ended with an earlier run; not encoded, so any change clears it
 }
 
 // counts reports whether the latest delivery uses up an attempt when it expires.
@@ -56,6 +58,7 @@ const (
 	flagBehind    = 1 << 35
 	flagCounted   = 1 << 36
 	flagFailed    = 1 << 37 // only in a snapshot
+	flagLasting   = 1 << 38
 )
 
 func flag(set bool, bit int64) int64 {
@@ -97,7 +100,7 @@ func (c *change) append(b []byte) []byte {
 			continue
 		}
 		count := 4*(1+int64(e.deliveries)) |
-			flag(e.last, flagLast) | flag(e.changed, flagChanged) |
+			flag(e.last, flagLast) | flag(e.changed, flagChanged) | flag(e.lasting, flagLasting) |
 			flag(e.suspended, flagSuspended) | flag(e.behind, flagBehind) | flag(e.counted, flagCounted) | flag(c.snapshot && e.failedAt > 0, flagFailed)
 		for _, n := range [...]int64{count, e.offset - previous.offset, e.pin - previous.pin, e.popTime - previous.popTime, e.deadline - previous.deadline} {
 			b = binary.AppendVarint(b, n)
@@ -168,7 +171,7 @@ func (d *decoder) change(c *change) {
 	for count := d.number(); count != 0; count = d.number() {
 		e = entry{
 			offset: e.offset + d.number(), pin: e.pin + d.number(), popTime: e.popTime + d.number(), deadline: e.deadline + d.number(),
-			deliveries: int32(count/4 - 1), last: count&flagLast != 0, changed: count&flagChanged != 0,
+			deliveries: int32(count/4 - 1), last: count&flagLast != 0, changed: count&flagChanged != 0, lasting: count&flagLasting != 0,
 			suspended: count&flagSuspended != 0, behind: count&flagBehind != 0, counted: count&flagCounted != 0,
 		}
 		if count&flagFailed != 0 {

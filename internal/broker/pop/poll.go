@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/filter"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/lastrun"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -37,6 +38,7 @@ type request struct {
 	liteClient   string // see lite.go
 	limit        int    // of messages
 	prefetch     int    // further messages, if the selection allows them
+	lasting      bool   // see entry
 	fromLast     bool
 	retries      *int32 // the consumer's limit; see retryLimit
 	endless      bool   // no message becomes a dead letter
@@ -70,6 +72,7 @@ func (s *Service) pop(ctx context.Context, session *node.Session, q *protocol.Po
 	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, max(q.QueueID, protocol.AllQueues)}, ordered: q.Order || q.LiteClient != ""},
 		attemptID: q.AttemptID, limit: q.MaxMessages, liteClient: q.LiteClient, countUntried: s.Log.Env.Policy.CountUntried}
 	r.fromLast, r.retries, r.endless = q.FromLast, q.MaxReconsumeTimes, q.MaxReconsumeTimes == nil && s.Log.Env.Policy.EndlessRedelivery
+	r.lasting = lastrun.Lasting(ctx)
 	r.prefetch = min(max(q.Prefetch, 0), maxPrefetch)
 	if message.HoldsCopies(q.Topic) || message.IsLightQueue(q.Topic) { // before the lease, so that a denied pop changes nothing
 		caller, member := session.Identify(ctx), func(group string) bool { return s.IsMember(group, session.ID) }
@@ -197,7 +200,8 @@ func (s *Service) poll(ctx context.Context, r *request, timeout time.Duration, r
 			if err := s.check(r); err != nil {
 				return err
 			}
-			if !r.notification {
+			err = s.expireOrphans(ctx)
+			if err == nil && !r.notification {
 				err = s.start(ctx, r)
 			}
 			visibleAt = s.visibleAt(r, time.Now().UnixMilli())

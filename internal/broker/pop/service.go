@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/chaos"
+	"github.com/pocketmq/pocketmq/internal/lastrun"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
@@ -44,6 +45,8 @@ type Config struct {
 // letters and releases the log.
 type Service struct {
 	Config
+	Orphans lastrun.Orphans // set before Start
+
 	waiters    waiters
 	seed       maphash.Seed
 	stripes    [32]stripe
@@ -81,6 +84,9 @@ func (s *Service) Start(tasks *node.Tasks) {
 		return
 	}
 	s.State.spare(time.Now().Add(reconnectTime))
+	if s.Log.Storage.Store().Positions().Dispatched >= s.Log.Storage.Written() {
+		_ = s.expireOrphans(tasks.Context()) // it has nothing to wait for
+	}
 	s.State.observe(s.changed)
 	tasks.Go((&worker{Service: s, started: time.Now()}).run)
 }

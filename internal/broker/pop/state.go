@@ -202,11 +202,15 @@ func (s *State) NextDue(now time.Time) (next time.Time) {
 
 // expiry returns when the receipt of an entry expires. Call it with mu held.
 func (s *State) expiry(e *entry) int64 {
-	if e.final() && s.spared-e.deadline < maxReconnect.Milliseconds() {
+	if e.final() && !e.orphaned && s.spared-e.deadline < maxReconnect.Milliseconds() {
 		return max(e.deadline, s.spared)
 	}
 	return e.deadline
 }
+
+// accepts reports whether the receipt of an entry is valid at a time. That of an orphan lasts until its
+// redelivery, because the program may have saved it. Call it with mu held.
+func (s *State) accepts(e *entry, at int64) bool { return e.orphaned || s.expiry(e) > at }
 
 // spare delays dead letters until a time, if any message is in its last delivery.
 func (s *State) spare(until time.Time) {

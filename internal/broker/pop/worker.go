@@ -45,6 +45,7 @@ type worker struct {
 }
 
 func (w *worker) run(ctx context.Context) {
+	_ = w.expireOrphans(ctx) // after an error, the next poll does it
 	var backoff time.Duration
 	for ctx.Err() == nil {
 		var timeout <-chan time.Time

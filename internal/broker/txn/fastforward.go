@@ -16,7 +16,10 @@ func (s *Service) run(ctx context.Context) {
 	next := *s.nextScan.Load()
 	timer := time.NewTimer(s.ScanInterval)
 	defer timer.Stop()
-	var joined <-chan struct{} // nil from the first scan on
+	var joined <-chan struct{} // nil from the first scan without orphans on
+	if s.orphansEnd.Load() > 0 {
+		_ = s.Log.CatchUp(ctx) // after an error, orphans may wait for the first scan
+	}
 	if s.hasOverdue() {
 		joined = s.joined
 	}
@@ -25,8 +28,11 @@ func (s *Service) run(ctx context.Context) {
 		case <-joined:
 			s.scan(ctx, true)
 		case <-timer.C:
-			next, joined = next.Add(s.ScanInterval), nil
+			next = next.Add(s.ScanInterval)
 			s.scan(ctx, false)
+			if !s.mayHaveOrphans() {
+				joined = nil
+			}
 		case step := <-s.advance:
 			if next = next.Add(-step.by); time.Until(next) > 0 {
 				s.scan(ctx, true)
@@ -105,6 +111,9 @@ func (s *Service) NextDue() (next time.Time) {
 // immuneUntil returns the earliest time of a transaction's first check.
 func (s *Service) immuneUntil(e logstate.Entry, v message.View) time.Time {
 	immunity, own := ownImmunity(v)
+	if !own && s.isOrphan(e, v) {
+		return time.UnixMilli(v.StoreTime()).Add(-s.ScanInterval) // overdue
+	}
 	if !own {
 		immunity = s.Immunity.Get()
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/lastrun"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
@@ -41,6 +42,9 @@ type Config struct {
 // the table.
 type Service struct {
 	Config
+	Orphans    lastrun.Orphans // set before Start
+	orphansEnd atomic.Int64    // no orphan has a later position
+
 	locks  [61]lock // by position; see logstate.Log
 	checks atomic.Pointer[checkCounts]
 	scans  int // since Start; owned by the scan
@@ -79,14 +83,15 @@ func (s *Service) Start(tasks *node.Tasks) {
 		return
 	}
 	s.scans, s.resumeAt = 0, nil
+	s.claimOrphans()
 	s.Log.RestoreTopics(s.State.Topics())
 	next := time.Now().Add(s.ScanInterval)
 	s.nextScan.Store(&next)
 	tasks.Go(s.run)
 }
 
-// ProducerJoined lets a new master send its overdue checks before its first scan, which a program
-// with short runs would never reach. It does not block.
+// ProducerJoined lets a new master send its overdue checks, and those of orphans, before its first scan, which a
+// program with short runs would never reach. It does not block.
 func (s *Service) ProducerJoined() { node.Signal(s.joined) }
 
 // Freeze implements replication.MasterService. There is nothing to do: a scan writes

@@ -1,0 +1,30 @@
+package consume
+
+import "time"
+
+// slowMessage is how long a handler may stop its queue without a warning.
+const slowMessage = 10 * time.Second
+
+// watchSpan warns once if a slow message keeps h from being pulled. Until then it returns a channel
+// for the next check, or nil if MaxSpan is not exceeded.
+func (fc *flowControl) watchSpan(h *heldQueue) <-chan time.Time {
+	if fc.cfg.Orderly || fc.cfg.Polled {
+		return nil
+	}
+	fc.table.mu.Lock()
+	if h.spanReported || h.pq.span() <= fc.cfg.MaxSpan {
+		fc.table.mu.Unlock()
+		return nil
+	}
+	oldest := *h.pq.at(h.pq.head)
+	running := time.Since(time.Unix(0, oldest.since))
+	stopped := oldest.state == slotTaken && running >= slowMessage && h.pq.ready() == 0
+	h.spanReported = stopped
+	fc.table.mu.Unlock()
+	if !stopped {
+		return time.After(slowMessage)
+	}
+	fc.log.Warn("one slow message stops its queue, because pulls stay within MaxSpan of it: set Pop for long jobs, or raise MaxSpan",
+		"queue", h.queue, "offset", oldest.offset, "running", running, "maxSpan", fc.cfg.MaxSpan)
+	return nil
+}
