@@ -183,5 +183,6 @@ func TestBrowserListsLiteTopics(t *testing.T) {
 	b.open(serve(t, c, console.Config{AllowChanges: true}) + "/#groups/agents")
 	b.see(`[data-key="lite"]`, "user-17")
 	b.see("td", "broker-a:lite")
+	b.see(`[data-key="jobs"] summary`, "hello")
 	b.screenshot("lite")
 }

@@ -307,3 +307,16 @@ func TestMaxAgeIsSetShownAndRemoved(t *testing.T) {
 		assert.NotContains(a, string(fetch[json.RawMessage](a, "topics/events/settings")), "maxAge")
 	})
 }
+
+func TestAStoppedBroadcastingGroupHasNoJobCounts(t *testing.T) {
+	operate(t, func(c *pocketmq.Cluster, a api) {
+		co, err := c.StartConsumer(a.Context(), pocketmq.ConsumerConfig{
+			Group: "caches", Model: pocketmq.Broadcasting, Subscriptions: map[string]pocketmq.Filter{"orders": {}},
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
+		})
+		require.NoError(a, err)
+		a.call(200, "GET", "groups/caches/jobs", "")
+		require.NoError(a, co.Shutdown(a.Context()))
+		a.call(404, "GET", "groups/caches/jobs", "")
+	})
+}

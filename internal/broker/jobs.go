@@ -118,7 +118,7 @@ func compareJobQueues(a, b pop.Span) int {
 func (b *Broker) jobScope(ctx context.Context, group string) (progress.Scope, error) {
 	scope := b.progress.Scope(group)
 	if scope.Positionless() {
-		return scope, protocol.Errorf(protocol.ConsumerNotOnline, "%s", scope.Unknown())
+		return scope, protocol.Errorf(protocol.QueryNotFound, "%s", scope.Unknown())
 	}
 	return scope, b.log.CatchUp(ctx)
 }

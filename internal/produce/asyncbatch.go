@@ -98,7 +98,8 @@ func (p *Producer) outgoingOf(sends []*asyncSend, buf *[]byte) *outgoing {
 		first.out.req.BornTime = first.born
 		return first.out
 	}
-	out := &outgoing{msgID: first.msgID, target: Target{key: first.stream.key, priority: first.stream.priority}, req: p.request(first.stream.topic, nil, first.born)}
+	to := Target{key: first.stream.key, priority: first.stream.priority}
+	out := &outgoing{msgID: first.msgID, target: to, req: p.request(first.stream.topic, nil, first.born)}
 	if len(sends) == 1 {
 		for item := range message.BatchItems(first.item) {
 			out.req.Flag, out.req.Body, out.req.Properties = item.Flag, item.Body, string(item.Properties)

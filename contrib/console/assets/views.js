@@ -183,7 +183,7 @@ export const pages = {
         table([tr('Topic'), tr('Queue'), tr('Owner'), tr('Committed'), tr('Next offset'), tr('Lag')],
           g.queues.map(q => [q.topic, queueName(q), q.owners.join(', '), q.committed < 0 ? noNumber : q.committed, q.maxOffset, q.lag]), tr('No queues.')),
       ] : el('p', {class: 'muted'}, tr('It has no members and no offsets.'))),
-      g && await jobTables(s, path),
+      g ? await jobTables(s, path) : null,
       settings?.lite && await liteTable(name, settings.lite), await subscriptionTable(s, name), keptTable(s, k => k.group === name),
       settings && el('p', {class: 'muted', 'data-key': 'settings'}, [!settings.consume && tr('May not consume'), settings.fifo && tr('FIFO'),
         tr('Up to {0} retries, unless a consumer sets its own limit', count(settings.maxRetries)),
