@@ -72,9 +72,9 @@ func TestBrowserPagesThroughWholeMessages(t *testing.T) {
 
 	b.click("nav", "Groups")
 	b.click("#view", "billing")
-	b.focus("tr summary")
+	b.focus(`[data-key="dead"] tr summary`)
 	mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Tag: "paid", Body: []byte("second")})
-	b.see("summary", "second")
+	b.see(`[data-key="dead"] summary`, "second")
 	assert.Contains(t, b.eval(`document.activeElement.closest('summary').innerText`), "1234", "the focus follows its row")
 	b.screenshot("dead-letters")
 	b.onDarkPhone("dead-letters-phone")

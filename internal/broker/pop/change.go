@@ -36,6 +36,9 @@ type entry struct {
 	orphaned   bool // its consumer has ended with an earlier run; not encoded, so any change clears it
 }
 
+// held reports whether the latest delivery's consumer has neither finished nor postponed it.
+func (e *entry) held() bool { return !e.closed && !e.changed }
+
 // counts reports whether the latest delivery uses up an attempt when it expires.
 func (e *entry) counts() bool { return !e.suspended && (!e.behind || e.counted) }
 

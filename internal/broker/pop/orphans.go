@@ -41,7 +41,7 @@ func (s *State) expireOrphans(orphans lastrun.Orphans, now int64) {
 	for _, q := range s.queues {
 		for i := range q.entries {
 			e := &q.entries[i]
-			held := !e.closed && !e.changed && !e.lasting && e.popTime >= orphans.Since()
+			held := e.held() && !e.lasting && e.popTime >= orphans.Since()
 			if !held {
 				continue
 			}

@@ -40,7 +40,7 @@ func (s *State) Spans(k Key, from, pulled, end int64, visit func(Span)) {
 			if e.offset < from {
 				continue
 			}
-			leased := e.deadline > now && e.deliveries > 0 && !e.changed
+			leased := e.deadline > now && e.deliveries > 0 && e.held()
 			state := protocol.JobWaiting
 			switch {
 			case blocked:
