@@ -46,7 +46,7 @@ func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup strin
 // dead letter of that. Resuming a copy twice can deliver the message twice.
 //
 // Errors: ErrInvalidConfig for any other message, or if its broker group is unknown;
-// ErrDiskFull until earlier copies are consumed, or while a broker is above its limit;
+// ErrDiskFull at a full broker, until the earlier messages of its topic are committed and consumed;
 // ErrUnreachable, ErrTimeout. Java: resumeCheckHalfMessage.
 func (a *Admin) ResumeTransaction(ctx context.Context, discarded *MessageExt) error {
 	return a.withTimeout(ctx, "resume transaction", func(ctx context.Context) error {

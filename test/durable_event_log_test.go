@@ -116,3 +116,13 @@ func TestMaxAgeIsASettingOfTheTopic(t *testing.T) {
 		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 	})
 }
+
+func TestAnEventLogReportsWhatAPopGroupMissesBeforeItsFirstMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t, asEventLog)
+		require.Empty(t, r.consume(pocketmq.ConsumerConfig{Group: "g", Pop: true}))
+		r.send("T", 0, 5, 0)
+		time.Sleep(eventAge + time.Minute)
+		assert.EqualValues(t, 5, r.lost()["g T age"])
+	})
+}

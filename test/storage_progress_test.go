@@ -355,7 +355,7 @@ func TestAConsumerResumesTheDiscardedTransactionsOfAFullBroker(t *testing.T) {
 func TestDiscardedTransactionsAreResumedAboveALoweredLimit(t *testing.T) {
 	eachInBubble(t, map[string]string{"plain": "", "lite": "name"}, func(t *testing.T, liteTopic string) {
 		const count = 12
-		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1},
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "unread": 1},
 			Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})}
 		deciding := func(state pocketmq.TransactionState) pocketmq.ProducerConfig {
 			check := func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) { return state, nil }
@@ -364,6 +364,7 @@ func TestDiscardedTransactionsAreResumedAboveALoweredLimit(t *testing.T) {
 		undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
 		c := run(t, cfg)
 		p := producer(t, c, deciding(pocketmq.TransactionUnknown))
+		require.NoError(t, second(p.Send(t.Context(), &pocketmq.Message{Topic: "unread", Body: []byte("x")})))
 		m := pocketmq.Message{Topic: "T", LiteTopic: liteTopic, Body: make([]byte, 400<<10)}
 		for range count {
 			require.NoError(t, second(p.SendInTransaction(t.Context(), new(m), undecided)))

@@ -153,9 +153,19 @@ func (p *Policy) Kept() []Backlog {
 	})
 }
 
-// KeepsOnlyCopies reports whether Kept has nothing but retries, dead letters and discarded transactions.
-func (p *Policy) KeepsOnlyCopies() bool {
-	return !slices.ContainsFunc(p.Kept(), func(b Backlog) bool { return !message.HoldsCopies(b.Topic) })
+// BacklogAhead returns a topic whose unconsumed messages may be earlier ones like rec, or "". That is
+// its own topic, or any light queue if it names some.
+func (p *Policy) BacklogAhead(rec *message.Record) string {
+	names, _ := message.Property(rec.Properties, message.PropInnerMultiDispatch)
+	hasLightQueues := names != "" && !lite.IsQueue(names)
+	for _, b := range p.Kept() {
+		awaitsItsAge := b.Group == "" && p.Meta.MaxAge(b.Topic) > 0
+		isAlike := b.Topic == rec.Topic || hasLightQueues && message.IsLightQueue(b.Topic)
+		if isAlike && !awaitsItsAge {
+			return b.Topic
+		}
+	}
+	return ""
 }
 
 // Describe returns the first entries of Kept as text, for operators' tools.

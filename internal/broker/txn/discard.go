@@ -70,8 +70,8 @@ func (s *Service) resume(ctx context.Context, _ *node.Session, q *protocol.Resum
 	return &protocol.ResumeCheckHalfMessageResponse{}, nil
 }
 
-// appendResumed stores the new transaction of the discarded one at a position. If that lacks space which
-// no other message can free, it is stored as a delivery. The next one then waits until it is consumed.
+// appendResumed stores the new transaction of the discarded one at a position. If that lacks space,
+// it is stored as a delivery. The next one of its topic then waits until it is consumed.
 func (s *Service) appendResumed(ctx context.Context, rec *message.Record, position int64) error {
 	write := func(purpose store.Purpose) error {
 		batch := s.Log.Storage.Store().NewBatch()
@@ -83,15 +83,28 @@ func (s *Service) appendResumed(ctx context.Context, rec *message.Record, positi
 		return err
 	}
 	err := write(store.ForReplacement)
-	if !errors.Is(err, protocol.ErrDiskFull) || !s.resumesAlone.CompareAndSwap(false, true) {
+	if !errors.Is(err, protocol.ErrDiskFull) {
 		return err
+	}
+	if !s.resumesAlone.CompareAndSwap(false, true) {
+		return s.refuseResume(rec.Topic)
 	}
 	defer s.resumesAlone.Store(false)
-	isLastResort := s.Log.CatchUp(ctx) == nil && s.State.Len() == 0 && s.KeepsOnlyCopies()
-	if !isLastResort {
+	if err := s.Log.CatchUp(ctx); err != nil {
 		return err
 	}
+	if s.State.Summary(0).ByTopic[rec.Topic] > 0 {
+		return s.refuseResume(rec.Topic)
+	}
+	if topic := s.BacklogAhead(rec); topic != "" {
+		return s.refuseResume(topic)
+	}
 	return write(store.ForDelivery)
+}
+
+func (s *Service) refuseResume(awaitedTopic string) error {
+	return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s is full, and resumes one transaction at a time: "+
+		"try again when the messages of topic %s are committed and consumed, or give it more space", protocol.RemarkDiskFull, s.Log.Env.Name, awaitedTopic)
 }
 
 // preparedAgain returns the prepared record for the offset message ID of a discarded one.

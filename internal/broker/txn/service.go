@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/internal/slowlock"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -30,8 +31,8 @@ type Config struct {
 	State   *State
 	Members *groups.Registry
 	Events  Events
-	// KeepsOnlyCopies is that of retain.Policy.
-	KeepsOnlyCopies func() bool
+	// BacklogAhead is that of retain.Policy.
+	BacklogAhead func(*message.Record) string
 	// AwaitResume blocks while the broker is paused.
 	AwaitResume func(context.Context) error
 	// Shift returns by how many milliseconds the record at a position was fast-forwarded.
