@@ -602,8 +602,12 @@ func EachMessage(handle func(context.Context, *MessageExt) error) func(context.C
 // occupies no worker, and the broker stores it, so it survives restarts of both. An orderly consumer
 // delivers no later message of the queue meanwhile. The failure counts towards MaxReconsume.
 //
-// A wait of 0 or less retries at once, and one above 24 hours counts as 24 hours. RocketMQ's
-// broker rounds the wait of a pulled message up to a delay level, at most the last.
+// A wait of 0 or less retries at once, and one above 24 hours counts as 24 hours.
+//
+// For a pulled message, RocketMQ's broker takes only the number of a delay level. The consumer picks
+// the first of its own Timings.DelayLevels that is long enough, or else the last, 2 h by default. The
+// retry comes too early if the wait is longer, or if that level of the broker's messageDelayLevel is
+// shorter. With Pop, the wait is kept.
 //
 // A nil err stays nil, so "return RetryIn(process(m), time.Minute)" works.
 //
@@ -615,7 +619,7 @@ func EachMessage(handle func(context.Context, *MessageExt) error) func(context.C
 // of an orderly pulling consumer, and a broadcasting consumer stores none. The next consumer
 // retries at once.
 //
-// A broker of release a05e5774 rounds the wait to a delay level, as Apache's does.
+// A broker of release a05e5774 takes only a delay level, as Apache's does.
 func RetryIn(err error, wait time.Duration) error { return consume.RetryIn(err, wait) }
 
 // RetryAfter is RetryIn with a delay level, not a time. Level 1 is the
