@@ -368,6 +368,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":           "POP, transactions and settings",
 	},
 	"internal/tlscert": {},
+	"contrib/outbox":   {".": "its producer", "message": "checks topic names"},
 	"contrib/msgtrace": {
 		".":       "interceptors and queries",
 		"message": "message IDs and properties",
@@ -599,6 +600,8 @@ var goroutineOwners = map[string]string{
 	"contrib/grpcproxy/internal/proxy/leases.go": "the renewal for a client that has returned: a task of its session",
 	"contrib/grpcproxy/server.go":                "accepting connections, and the graceful stop: Server.Close joins them",
 	"contrib/grpcproxy/telemetry.go":             "the reader of a stream: it ends with the stream, and Server.Close joins it",
+	"contrib/outbox/relay.go":                    "the relay: Relay.Close joins it",
+	"contrib/outbox/send.go":                     "the sends of a batch: send joins them",
 	"contrib/msgtrace/tracer.go":                 "sending traces: Tracer.Shutdown joins it",
 	"internal/produce/check.go":                  "transaction check workers and heartbeats to all masters: Producer.Close joins them",
 	"internal/produce/fault.go":                  "the reachability detector and its probes: Producer.Close joins them",

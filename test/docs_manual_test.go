@@ -229,7 +229,7 @@ func runFragment(t *testing.T, fragment func(own func(*pocketmq.Cluster), check 
 		defer cancel()
 		cluster, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, ACL: &acl.Config{TrustedAddrs: []string{"*"}},
-			Topics: map[string]int{"orders": 4, "jobs": 4, "chat": 4}, Subscriptions: map[string][]string{"billing": {"orders"}},
+			Topics: map[string]int{"orders": 4, "jobs": 4, "chat": 4}, Subscriptions: map[string][]string{"billing": {"orders"}, "workers": {"jobs"}},
 		})
 		require.NoError(t, err)
 		defer cluster.Close()
@@ -291,6 +291,10 @@ func TestDocsSnippetsRun(t *testing.T) {
 			continue
 		}
 		for _, block := range goBlocks(page) {
+			needsSQLite := name == "docs/jobs.md" && strings.HasPrefix(block, "package main")
+			if needsSQLite {
+				continue // examples/jobs runs it
+			}
 			before, _, _ := strings.Cut(page, block)
 			line := 1 + strings.Count(before, "\n")
 			test := fmt.Sprintf("Test_%s_%d", regexp.MustCompile(`\W`).ReplaceAllString(name, "_"), line)

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/outbox"
+)
+
+// Priorities count from 1, which also works at Apache RocketMQ.
+const normal, urgent = 1, 2
+
+// broker is a *pocketmq.Cluster, or a remote one.
+type broker interface {
+	Admin() *pocketmq.Admin
+	StartProducer(context.Context, pocketmq.ProducerConfig) (*pocketmq.Producer, error)
+	StartConsumer(context.Context, pocketmq.ConsumerConfig) (*pocketmq.Consumer, error)
+	Shutdown(context.Context) error
+}
+
+// embed waits until the previous process of a deploy has released dir.
+func (s *shop) embed(ctx context.Context, dir string) (broker, error) {
+	return pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{Dir: dir, Durable: true, WaitForDir: true, Logger: s.log})
+}
+
+// startJobs starts the workers and the relay. Mail has its own workers, so its rate limit holds up no video.
+func (s *shop) startJobs(ctx context.Context, b broker) (*outbox.Relay, error) {
+	for _, queue := range []string{"mail", "video"} {
+		err := b.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: queue, ReadQueues: urgent + 1, MessageType: pocketmq.MessageTypePriority})
+		if err != nil {
+			return nil, err
+		}
+		_, err = b.StartConsumer(ctx, pocketmq.ConsumerConfig{
+			Group:          queue,
+			Subscriptions:  map[string]pocketmq.Filter{queue: {}},
+			From:           pocketmq.FromFirstOffset,
+			Pop:            true,
+			Concurrency:    4,
+			ConsumeTimeout: -1,
+			Handler:        pocketmq.EachMessage(s.work),
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	p, err := b.StartProducer(ctx, pocketmq.ProducerConfig{})
+	if err != nil {
+		return nil, err
+	}
+	return outbox.Start(ctx, outbox.Config{DB: s.db, Producer: p, Logger: s.log})
+}
+
+// addJobs adds an order's jobs, which run only if tx commits.
+func (s *shop) addJobs(ctx context.Context, tx *sql.Tx, o order) error {
+	priority := normal
+	if o.express {
+		priority = urgent
+	}
+	return outbox.Add(ctx, tx,
+		&pocketmq.Message{Topic: "mail", Tag: "confirm", Body: []byte(o.id), Priority: priority},
+		&pocketmq.Message{Topic: "mail", Tag: "remind", Body: []byte(o.id), Priority: normal, Delay: s.remindAfter},
+		&pocketmq.Message{Topic: "video", Tag: "transcode", Body: []byte(o.id), Priority: priority},
+	)
+}
+
+// work runs a job. After a failure it waits 10 s, 20 s, 40 s and so on, up to an hour.
+func (s *shop) work(ctx context.Context, m *pocketmq.MessageExt) error {
+	jobs := map[string]func(context.Context, string) error{"confirm": s.confirm, "remind": s.remind, "transcode": s.transcode}
+	job, known := jobs[m.Tag]
+	if !known {
+		return pocketmq.DeadLetter(fmt.Errorf("unknown job %q", m.Tag))
+	}
+	err := s.unlessDone(ctx, m.Tag, string(m.Body), job)
+	return pocketmq.RetryIn(err, min(10*time.Second<<min(m.ReconsumeTimes, 10), time.Hour))
+}
+
+// writeStatus writes each queue's counts, and its first jobs in each state.
+func (s *shop) writeStatus(ctx context.Context, w io.Writer, admin *pocketmq.Admin) error {
+	var unsent int
+	var reason sql.NullString
+	err := s.db.QueryRowContext(ctx, `SELECT count(*), max(last_error) FROM pocketmq_outbox`).Scan(&unsent, &reason)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(w, "outbox:", unsent, reason.String)
+	for _, queue := range []string{"mail", "video"} {
+		counts, err := admin.JobCounts(ctx, queue)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(w, "%s: %+v\n", queue, counts)
+		jobs, err := admin.Jobs(ctx, queue, "", 10)
+		if err != nil {
+			return err
+		}
+		for _, job := range jobs {
+			wait := max(time.Until(job.Due), 0).Round(time.Second)
+			fmt.Fprintf(w, "  %s %s %q, due in %v %s\n", job.State, job.Tag, job.Body, wait, job.LastError())
+		}
+	}
+	return nil
+}
