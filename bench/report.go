@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/pocketmq/pocketmq/bench/internal/figure"
 )
 
 var variantTitles = strings.NewReplacer("-tcp", ", TCP", "-pop", ", POP", "-slave", ", synchronous slave", "-reuse", ", reuse")
@@ -22,19 +23,6 @@ func (c comparison) advantage(ratio float64) float64 {
 	return ratio
 }
 
-// figure rounds to three digits.
-func figure(v float64, unit string) string {
-	rounded, _ := strconv.ParseFloat(fmt.Sprintf("%.3g", v), 64)
-	if unit != "" {
-		return fmt.Sprint(rounded, " ", unit)
-	}
-	digits := fmt.Sprintf("%.0f", rounded)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
-}
-
 // table returns the figures and ratios in Markdown.
 func table(rows []comparison, sizes []int, r results) string {
 	var b strings.Builder
@@ -46,7 +34,7 @@ func table(rows []comparison, sizes []int, r results) string {
 	for _, c := range rows {
 		fmt.Fprintf(&b, "| %s | %s |", c.title(), c.peer)
 		for _, size := range sizes {
-			fmt.Fprintf(&b, " %s | %.2f |", figure(r.median(cell{c.workload, c.ours, size}), workloads[c.workload].unit), r.ratio(c, size))
+			fmt.Fprintf(&b, " %s | %.2f |", figure.Format(r.median(cell{c.workload, c.ours, size}), workloads[c.workload].unit), r.ratio(c, size))
 		}
 		b.WriteString("\n")
 	}
