@@ -117,9 +117,12 @@ func (s *Store) Get(r GetRequest) (res GetResult, err error) {
 	if q == nil {
 		return GetResult{Status: GetNoQueue}, nil
 	}
-	if !q.IsSparse() {
+	isSparse := q.IsSparse()
+	if !isSparse {
 		res, err = s.reader.getDense(q, r)
-	} else {
+		isSparse = res.Status == GetTooSmall && q.IsSparse() // its records have moved meanwhile
+	}
+	if isSparse {
 		res, err = s.reader.getCompacted(q, r)
 		asMessages(res.Records)
 	}

@@ -77,15 +77,31 @@ func (s *Store) Units(topic string, queueID int, offset int64, limit int) ([]Uni
 	if q == nil {
 		return nil, nil
 	}
+	return readUnmoved(q, func() ([]Unit, error) { return s.reader.units(q, offset, limit) })
+}
+
+// readUnmoved repeats a read until no original record of its queue has moved during it. The read
+// would take those for deleted.
+func readUnmoved[T any](q *consumequeue.Queue, read func() (T, error)) (T, error) {
+	for {
+		end := q.SparseEnd()
+		result, err := read()
+		if q.SparseEnd() == end {
+			return result, err
+		}
+	}
+}
+
+func (rd *reader) units(q *consumequeue.Queue, offset int64, limit int) ([]Unit, error) {
 	if !q.IsSparse() {
-		return s.reader.denseUnits(q, offset, limit)
+		return rd.denseUnits(q, offset, limit)
 	}
 	part, bounds := q.SparseFrom(offset, max(limit, 1))
 	if !part.Keyed && offset < bounds.Min {
 		return nil, nil
 	}
 	if len(part.List) == 0 {
-		return s.reader.denseUnits(q, max(offset, part.End), limit)
+		return rd.denseUnits(q, max(offset, part.End), limit)
 	}
 	units := make([]Unit, len(part.List))
 	for i, e := range part.List {

@@ -47,7 +47,10 @@ func (rd *reader) offsetByTime(topic string, queueID int, t time.Time, b Boundar
 	if q == nil {
 		return 0, nil
 	}
-	millis := millisOf(t)
+	return readUnmoved(q, func() (int64, error) { return rd.searchTime(q, millisOf(t), b) })
+}
+
+func (rd *reader) searchTime(q *consumequeue.Queue, millis int64, b Boundary) (int64, error) {
 	if b == UpperBoundary {
 		if millis == math.MaxInt64 {
 			return max(q.Bounds().Max-1, q.Readable().Min), nil

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -161,6 +162,9 @@ func (rt *retention) run(ticked bool) {
 
 // failed logs why old files could not be deleted, once per reason.
 func (rt *retention) failed(err error) {
+	if errors.Is(err, ErrClosed) {
+		return
+	}
 	rt.health.noteStale(err)
 	if text := err.Error(); text != rt.lastError {
 		rt.lastError = text

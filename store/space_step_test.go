@@ -183,3 +183,22 @@ func TestAStepDoesNotLendTheDebtToDeliveries(t *testing.T) {
 		assert.Greater(t, d.Positions().Min, int64(1))
 	})
 }
+
+func TestAReadThatOverlapsTheFirstStepSkipsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLogDisk(t)
+		d.put("a", 2, 10)
+		d.put("garbage", 20, 64)
+		d.leave(600)
+		moveAll := func(int64) bool {
+			for d.Positions().Min <= 2 {
+				require.NoError(t, d.step(nil))
+			}
+			return true
+		}
+		got, err := d.Get(GetRequest{Topic: "a", MaxMessages: 2, Match: moveAll})
+		require.NoError(t, err)
+		assert.Equal(t, GetFound, got.Status)
+		assert.Len(t, got.Records, 2)
+	})
+}

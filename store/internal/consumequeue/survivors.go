@@ -134,6 +134,16 @@ func (q *Queue) CompactLocked(copied *Survivor, w *Sweep, position int64, keyed,
 // IsSparse reports whether the queue is compacted or carried. It takes no lock.
 func (q *Queue) IsSparse() bool { return q.sparse.Load() != nil }
 
+// SparseEnd returns SparsePart.End, or 0 for a queue that is not sparse.
+func (q *Queue) SparseEnd() int64 {
+	if !q.IsSparse() {
+		return 0
+	}
+	q.Mu.Lock()
+	defer q.Mu.Unlock()
+	return q.sparseLocked().End
+}
+
 // IsCompacted reports whether the queue keeps the latest record of each key.
 func (q *Queue) IsCompacted() bool {
 	c := q.sparse.Load()
