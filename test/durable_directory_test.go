@@ -410,3 +410,17 @@ func TestDurableKeepsADiscardedTransactionUntilItIsConsumed(t *testing.T) {
 		assert.Zero(t, r.stored(discarded))
 	})
 }
+
+func TestTheFirstQueryAfterARestoreIsComplete(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t)
+		r.send("T", 0, 1, 0)
+		r.cfg.Dir = t.TempDir()
+		require.NoError(t, r.c.Backup(t.Context(), r.cfg.Dir))
+		r.reopen(true)
+		r.send("T", 1, 10, 0)
+		newest, err := r.c.Admin().Search(t.Context(), "T", pocketmq.Query{Max: 2})
+		require.NoError(t, err)
+		assert.Equal(t, []string{"9", "8"}, textsOfLetters(newest))
+	})
+}

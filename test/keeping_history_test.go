@@ -573,7 +573,12 @@ func (h *keepingHistory) checkEvents() {
 	for _, e := range h.logged {
 		res, err := c.Pull(h.t.Context(), queue("log", "broker-a", 0), e.offset, 1)
 		require.NoError(h.t, err)
-		require.Len(h.t, res.Messages, 1, "event %s after %v", e.body, time.Since(e.sent))
+		isWarnedOfLostTail := res.Status == pocketmq.PullOffsetIllegal && res.NextOffset < e.offset // once after a restore
+		if isWarnedOfLostTail {
+			res, err = c.Pull(h.t.Context(), queue("log", "broker-a", 0), e.offset, 1)
+			require.NoError(h.t, err)
+		}
+		require.Len(h.t, res.Messages, 1, "event %s at offset %d after %v: %+v", e.body, e.offset, time.Since(e.sent), res)
 		assert.Equal(h.t, e.body, string(res.Messages[0].Body))
 	}
 	require.NoError(h.t, c.Close())

@@ -159,6 +159,10 @@ func (a *Admin) readRange(ctx context.Context, m master, id int, next, end int64
 	}
 	for next < end {
 		resp, err := callMaster(ctx, a, m, pull(min(end-next, 32), tags))
+		warnsOfLostTail := err == nil && resp.Code == protocol.PullOffsetMoved && resp.NextBeginOffset < next
+		if warnsOfLostTail { // a master does that once after a restore or a power loss
+			resp, err = callMaster(ctx, a, m, pull(min(end-next, 32), tags))
+		}
 		if consume.IsCorrupt(err) { // a slave may have it intact. With tags, the corrupt record could be a later one
 			if resp, _ = callReplicas(ctx, a, replicasOf(a.lookUp(ctx, m.name)), pull(1, "*")); resp == nil || resp.NextBeginOffset != next+1 {
 				skip(err)
