@@ -189,21 +189,19 @@ func (p *Policy) restrict(r reader, scan durableScan) reader {
 		}
 	}
 	first := max(r.next, st.MinOffset(q.Topic, q.ID))
-	var popped []int64
+	var popped ranges
 	if maxAge > 0 && r.lag > 0 {
 		young, _ := st.OffsetByTime(q.Topic, q.ID, time.Now().Add(-maxAge), store.LowerBoundary) // 0 after an error
-		popped = p.Pops.Unfinished(pop.Key{Group: r.group, Topic: q.Topic, Queue: q.ID}, first, min(young, end))
+		popped = p.unfinished(pop.Key{Group: r.group, Topic: q.Topic, Queue: q.ID}, first, min(young, end))
 		first = max(first, young)
 	}
-	r.within = kept.clip(first, end)
-	keptCount := r.within.clip(0, st.MaxOffset(q.Topic, q.ID)).count()
-	if len(popped) > 0 { // Policy.Rules leaves out the finished messages between them
-		old := kept.clip(popped[0], popped[len(popped)-1]+1)
-		r.within = r.within.union(old)
-		r.overAge = min(int64(len(popped)), old.count(), r.lag)
+	for _, part := range popped {
+		r.within = append(r.within, kept.clip(part.Min, part.Max)...)
 	}
+	r.overAge = min(r.within.count(), r.lag)
+	r.within = r.within.union(kept.clip(first, end))
 	r.expired = len(r.within) == 0
-	r.lag = min(r.lag, keptCount+r.overAge)
+	r.lag = min(r.lag, r.within.clip(0, st.MaxOffset(q.Topic, q.ID)).count())
 	return r
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -88,7 +89,11 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	for k, from := range p.Pops.InUse() {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
 		from = max(from, committed)
-		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from, p.poppedRange(k, from))
+		var within ranges
+		if p.Meta.MaxAge(k.Topic) > 0 {
+			within = p.unfinished(k, from, math.MaxInt64)
+		}
+		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from, within)
 	}
 	var expired []reader
 	if p.Meta.KeepsUnconsumed() {
@@ -115,13 +120,13 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	return rules
 }
 
-// poppedRange returns the offsets that popped messages may keep beyond their topic's maximum age, or nil for all.
-func (p *Policy) poppedRange(k pop.Key, from int64) ranges {
-	if p.Meta.MaxAge(k.Topic) == 0 {
-		return nil
+// unfinished returns the offsets from first and below end that a group has popped and not finished. Only
+// those outlast a maximum age, so the store reports the messages between them as deleted.
+func (p *Policy) unfinished(k pop.Key, first, end int64) (popped ranges) {
+	for _, offset := range p.Pops.Unfinished(k, first, end) {
+		popped = popped.plus(store.Range{Min: offset, Max: offset + 1})
 	}
-	end, _ := p.Pops.Sparse(k, from)
-	return rangeFrom(from).clip(from, end)
+	return popped
 }
 
 // mergeHolds returns a hold of everything that either one holds.
