@@ -77,6 +77,9 @@ func (b *Broker) NextDue(ctx context.Context) (next time.Time, err error) {
 	return next, err
 }
 
+// LogStart returns the first position of the log.
+func (b *Broker) LogStart() int64 { return b.storage.Store().Positions().Min }
+
 // NextStop is NextDue, but skips the messages of topics that isRead does not accept, as far
 // as one FastForward delivers them in order.
 func (b *Broker) NextStop(ctx context.Context, isRead func(topic string) bool) (time.Time, error) {

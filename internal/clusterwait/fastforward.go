@@ -112,6 +112,7 @@ func (f *forward) awaitDeliveries(ctx context.Context) (next time.Time, err erro
 	began := time.Now()
 	for _, b := range f.masters {
 		var due, stuck time.Time
+		logStart := b.LogStart()
 		for p, since := new(poller), began; ; {
 			if due, err = b.NextDue(ctx); err != nil {
 				return next, err
@@ -119,8 +120,9 @@ func (f *forward) awaitDeliveries(ctx context.Context) (next time.Time, err erro
 			if due.IsZero() || due.After(began) {
 				break
 			}
-			if !due.Equal(stuck) {
-				stuck, since = due, time.Now()
+			freesSpace := b.LogStart() != logStart // a full broker delivers between the steps of its cleaner
+			if freesSpace || !due.Equal(stuck) {
+				stuck, since, logStart = due, time.Now(), b.LogStart()
 			} else if time.Since(since) > deliveryPatience {
 				return next, fmt.Errorf("%w: %s has not delivered a message that is due; see its log and status", protocol.ErrTimeout, b.Name())
 			}
