@@ -518,3 +518,18 @@ func TestAnOverduePopRetryOutlastsAMaximumAge(t *testing.T) {
 		r.requireConsumed(handled)
 	})
 }
+
+func TestLiteRetriesAreFreedOnceTheirGroupHasFinishedThemInTheParent(t *testing.T) {
+	eachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{})})
+		r.names = 100
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true,
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, 24*time.Hour) })})
+		_ = r.fill(48 << 10)
+		time.Sleep(30 * time.Second)
+		require.NoError(t, co.Close())
+		_, handled := r.consume(pocketmq.ConsumerConfig{Pop: pop}, 0)
+		r.requireConsumed(handled)
+		requireWithin(t, 2*time.Minute, "sends are refused", func() error { return r.send(300 << 10) })
+	})
+}

@@ -86,18 +86,14 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		add(q, rule)
 	}
-	for k, from := range p.Pops.InUse() {
-		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
-		from = max(from, committed)
-		var within ranges
-		if p.Meta.MaxAge(k.Topic) > 0 {
-			within = p.unfinished(k, from, math.MaxInt64)
-		}
-		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from, within)
-	}
+	popped := p.Pops.InUse()
 	var expired []reader
 	if p.Meta.KeepsUnconsumed() {
 		for r := range p.readers() {
+			k := pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}
+			if from, ok := popped[k]; ok { // the group may have finished a lite topic's entries in its parent
+				popped[k] = max(from, r.next)
+			}
 			switch {
 			case r.expired:
 				expired = append(expired, r)
@@ -107,6 +103,18 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 				hold(r.finisher(), r.queue, r.next, r.within)
 			}
 		}
+	}
+	for k, from := range popped {
+		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
+		from = max(from, committed)
+		q, unfinished := store.QueueID{Topic: k.Topic, ID: k.Queue}, ranges(nil)
+		if p.Meta.MaxAge(k.Topic) > 0 {
+			unfinished = p.unfinished(k, from, math.MaxInt64)
+			if unfinished == nil {
+				continue
+			}
+		}
+		hold(k.Group, q, from, unfinished)
 	}
 	for q, rule := range p.parentHolds(rules, liteQueues) {
 		add(q, rule)
