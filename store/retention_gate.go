@@ -204,7 +204,7 @@ func (rt *retention) reportRanges(lost map[*consumequeue.Queue]Range, rules map[
 		if own := rules[id].Retention; own > 0 && why != DeletedForAge {
 			young, err := rt.keptFrom(q, Rule{Retention: own}, DeletedForAge)
 			young = min(max(young, q.Readable().Min), gone.Max) // a sweep may have removed the old ones meanwhile
-			if err == nil && young > gone.Min { // after an error, all count as unexpired
+			if err == nil && young > gone.Min {                 // after an error, all count as unexpired
 				byReason[DeletedForAge][id] = Range{gone.Min, young}
 				gone.Min = young
 			}
