@@ -46,15 +46,16 @@ func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup strin
 // dead letter of that. Resuming a copy twice can deliver the message twice.
 //
 // Errors: ErrInvalidConfig for any other message, or if its broker group is unknown;
-// ErrDiskFull at a full broker, until the earlier messages of its topic are committed and consumed;
+// ErrDiskFull after 20 s at a full broker, until the earlier messages of its topic are committed and consumed;
 // ErrUnreachable, ErrTimeout. Java: resumeCheckHalfMessage.
 func (a *Admin) ResumeTransaction(ctx context.Context, discarded *MessageExt) error {
-	return a.withTimeout(ctx, "resume transaction", func(ctx context.Context) error {
+	_, err := callWithin(ctx, a, perRequest, "resume transaction", func(ctx context.Context) (none struct{}, _ error) {
 		if !isDiscarded(discarded) {
-			return fmt.Errorf("%w: ResumeTransaction needs a message of topic %s", ErrInvalidConfig, message.DiscardedTransactionTopic)
+			return none, fmt.Errorf("%w: ResumeTransaction needs a message of topic %s", ErrInvalidConfig, message.DiscardedTransactionTopic)
 		}
-		return a.impl.ResumeTransaction(ctx, discarded)
+		return none, a.impl.ResumeTransaction(ctx, discarded)
 	})
+	return err
 }
 
 func isDiscarded(m *MessageExt) bool {

@@ -60,8 +60,13 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 				continue
 			}
 			if how.Resend {
-				awaitsSpace := how.Delete && i == 0 // otherwise deleting the resent ones frees some
-				if err = a.resend(ctx, group, m, awaitsSpace); err != nil {
+				resend := func() error { return a.ResendDeadLetter(ctx, group, m) }
+				if how.Delete && i == 0 { // otherwise deleting the resent ones frees space
+					err = awaitSpace(ctx, resend)
+				} else {
+					err = resend()
+				}
+				if err != nil {
 					batch, rest = batch[:i], batch[i:]
 					break
 				}
@@ -87,13 +92,13 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 	return resolved, readErr
 }
 
-// resend is ResendDeadLetter. With awaitsSpace, it gives a full broker the time to reclaim its garbage.
-func (a *Admin) resend(ctx context.Context, group string, m *message.Ext, awaitsSpace bool) error {
+// awaitSpace repeats a call that lacks space, which gives a full broker the time to reclaim its garbage.
+func awaitSpace(ctx context.Context, call func() error) error {
 	const patience, pause = 20 * time.Second, 250 * time.Millisecond
 	began := time.Now()
 	for {
-		err := a.ResendDeadLetter(ctx, group, m)
-		if !awaitsSpace || !errors.Is(err, protocol.ErrDiskFull) || time.Since(began) >= patience {
+		err := call()
+		if !errors.Is(err, protocol.ErrDiskFull) || time.Since(began) >= patience {
 			return err
 		}
 		select {

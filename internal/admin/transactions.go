@@ -50,6 +50,8 @@ func (a *Admin) ResumeTransaction(ctx context.Context, discarded *message.Ext) e
 	if err != nil {
 		return err
 	}
-	_, err = callMaster(ctx, a, masters[0], &protocol.ResumeCheckHalfMessageRequest{Topic: discarded.Queue.Topic, MsgID: discarded.OffsetMsgID})
-	return err
+	return awaitSpace(ctx, func() error { // the delivery of a retry has just used the space
+		_, err := callMaster(ctx, a, masters[0], &protocol.ResumeCheckHalfMessageRequest{Topic: discarded.Queue.Topic, MsgID: discarded.OffsetMsgID})
+		return err
+	})
 }

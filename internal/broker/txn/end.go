@@ -53,6 +53,8 @@ func (s *Service) end(ctx context.Context, _ *node.Session, q *protocol.EndTrans
 	switch {
 	case err == nil && !q.Oneway:
 		err = s.Log.Replica.AwaitDurable(ctx)
+	case q.FromCheck && errors.Is(err, protocol.ErrDiskFull):
+		s.awaitSpace(*q)
 	case err != nil && q.Oneway:
 		s.Log.Env.Log.Warn("one-way END_TRANSACTION failed", "group", truncate.Name(q.ProducerGroup), "position", q.Position, "err", err)
 	}

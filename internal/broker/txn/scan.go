@@ -154,6 +154,9 @@ func (s *Service) inTurn(last int64) iter.Seq[logstate.Entry] {
 
 // visit handles a transaction that has been checked n times.
 func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, _ error) {
+	if p.awaitsSpace(e.Position) {
+		return false, nil
+	}
 	due := time.UnixMilli(e.Due - p.shift(e.Position))
 	if due.After(p.now) && !p.clockBehind || p.leftAt[e.Hash] > 0 && n < p.MaxChecks.Get() {
 		return false, nil

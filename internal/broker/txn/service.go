@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -52,6 +53,9 @@ type Service struct {
 
 	resumesAlone atomic.Bool // see appendResumed
 
+	waiting sync.Map      // by position, the *protocol.EndTransactionRequest that awaits space
+	refused chan struct{} // one slot: waiting has an entry
+
 	// resumeAt holds where the last scan left each producer group whose window was full, by
 	// Entry.Hash. The scan owns it.
 	resumeAt map[uint32]int64
@@ -65,7 +69,7 @@ type Service struct {
 
 // New registers the handlers with mux.
 func New(mux node.Mux, cfg Config) *Service {
-	s := &Service{Config: cfg, advance: make(chan advanceRequest), joined: make(chan struct{}, 1)}
+	s := &Service{Config: cfg, advance: make(chan advanceRequest), joined: make(chan struct{}, 1), refused: make(chan struct{}, 1)}
 	s.nextScan.Store(new(time.Time))
 	for i := range s.locks {
 		s.locks[i].Mutex = slowlock.New()
@@ -89,6 +93,7 @@ func (s *Service) Start(tasks *node.Tasks) {
 	next := time.Now().Add(s.ScanInterval)
 	s.nextScan.Store(&next)
 	tasks.Go(s.run)
+	tasks.Go(s.storeWaiting)
 }
 
 // ProducerJoined lets a new master send its overdue checks, and those of orphans, before its first scan, which a
