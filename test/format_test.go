@@ -51,7 +51,7 @@ func TestADirectoryGetsTheCurrentFormatAtOnce(t *testing.T) {
 			assert.Equal(t, 6, storageFormat(t, b))
 		}
 		if *formatOpeners != "" {
-			openWithReleases(t, r, 5)
+			openWithReleases(t, r, 6)
 		}
 	})
 }

@@ -393,6 +393,9 @@ func (h *fullHistory) drain() {
 		} else {
 			h.deleteDeadLetters()
 		}
+		if h.mix.MaxAge > 0 { // an expired message is no lag, although its outcome may still wait for space
+			h.sleep(refusalTime)
+		}
 		return h.emptyTable() && h.handledAll() && h.brokerAgrees()
 	})
 	if !finished {
@@ -408,10 +411,8 @@ func (h *fullHistory) brokerAgrees() bool {
 	if status.OpenTransactions > 0 || status.PendingTimers > 0 {
 		return false
 	}
-	awaitsResumer := func(k pocketmq.KeptMessages) bool {
-		return k.Topic == message.DiscardedTransactionTopic || k.Group == "resumer"
-	}
-	if slices.ContainsFunc(status.Kept, awaitsResumer) {
+	isCopy := func(k pocketmq.KeptMessages) bool { return message.HoldsCopies(k.Topic) }
+	if slices.ContainsFunc(status.Kept, isCopy) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Second)
