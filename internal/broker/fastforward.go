@@ -105,7 +105,7 @@ func (b *Broker) FastForward(ctx context.Context, d time.Duration) error {
 			return b.timers.Exclusively(ctx, func() error {
 				record := fastforward.Record(b.env.Name, d)
 				record.BornHost = b.addr
-				if err := b.log.AppendFor(store.ForReceipt, 0, record); err != nil {
+				if err := b.log.AppendFor(store.ForCleaning, 0, record); err != nil {
 					return err
 				}
 				return b.log.CatchUp(ctx)
