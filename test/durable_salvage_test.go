@@ -1,0 +1,30 @@
+package pocketmq_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+func TestSalvageRemovesOnlyTheCorruptDurableMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDirectoryRig(t, declaring("g"))
+		for _, body := range []string{"before", "the corrupt one", "after"} {
+			r.sendMessage(pocketmq.Message{}, body)
+		}
+		b := r.c.Master("broker-a")
+		require.NoError(t, b.Close())
+		flip(t, b.Dir(), "the corrupt one")
+		plan, err := store.PlanSalvage(t.Context(), b.Dir())
+		require.NoError(t, err)
+		require.NoError(t, second(plan.Apply(t.Context())))
+
+		r.reopen(false)
+		r.outlastRetention()
+		assert.ElementsMatch(t, []string{"before", "after"}, r.receive("T"))
+	})
+}
