@@ -165,6 +165,7 @@ func adminCases() []adminCase {
 	}
 	groups := func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) { return a.GroupConfigs(ctx, false) }
 	deleteGroup := change(func(ctx context.Context, a *pocketmq.Admin) error { return a.DeleteGroup(ctx, "billing") })
+	keepOffsets := change(func(ctx context.Context, a *pocketmq.Admin) error { return a.DeleteGroupKeepingOffsets(ctx, "billing") })
 	unsubscribe := change(func(ctx context.Context, a *pocketmq.Admin) error {
 		return a.DeleteSubscription(ctx, "audit", "orders")
 	})
@@ -281,6 +282,20 @@ func adminCases() []adminCase {
 		name: "delete a missing group", call: deleteGroup, command: "group delete billing", request: "POST groups/billing/delete",
 		guarded: &outcome{refusal: notFound},
 	}, {
+		name: "delete a group and keep its offsets", call: keepOffsets, command: "mqadmin deleteSubGroup -c DefaultCluster -g billing",
+		setup: func(o *operator) {
+			published(o)
+			o.ok("group reset billing orders --to 2000-01-01T00:00:01Z")
+		},
+		state: func(o *operator) string {
+			left := groupState(o)
+			createBilling(o)
+			return left + offsetState(o)
+		},
+		want: outcome{state: "1 0"},
+	}, {
+		name: "keep the offsets of a missing group", call: keepOffsets, guarded: &outcome{refusal: notFound},
+	}, {
 		name: "delete a group with members",
 		setup: func(o *operator) {
 			createBilling(o)
@@ -381,6 +396,12 @@ func adminCases() []adminCase {
 			return a.ResendAndDeleteDeadLetters(ctx, "billing", []string{id})
 		},
 		command: "group resend billing $ID --delete", request: "POST dead-letters/$OFFSETID/resend-and-delete", want: outcome{state: "1 dead, 1 resent"},
+	}, {
+		name: "read the name servers' settings",
+		call: func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {
+			return a.NameServerSettings(ctx)
+		},
+		command: "mqadmin getNamesrvConfig", shows: "orderMessageEnable",
 	}, {
 		name: "read a slave's settings", cluster: withSlave,
 		call: func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {
