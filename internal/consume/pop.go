@@ -42,9 +42,10 @@ type popper struct {
 	idle            atomic.Int32                      // their number
 
 	// Guarded by queueTable.mu.
-	leases   map[*popLease]bool // those that are being renewed
-	inner    innerBatches
-	prefetch prefetch
+	leases     map[*popLease]bool // those that are being renewed
+	inner      innerBatches
+	prefetch   prefetch
+	isPocketMQ map[string]bool // by broker group: its last messages came with a retry limit
 }
 
 // popState is the state of a popped queue. Guarded by queueTable.mu.
@@ -278,6 +279,7 @@ func (pp *popper) ended(h *heldQueue, resp *protocol.PopMessageResponse, err err
 	if p.fruitless++; err == nil {
 		if len(resp.Records) > 0 {
 			p.maxPrefetch = resp.MaxPrefetch
+			pp.isPocketMQ[h.queue.BrokerName] = resp.MaxReconsumeTimes != nil
 		}
 		if len(resp.Records) > 0 || resp.Remaining != p.remaining {
 			p.fruitless = 0

@@ -115,7 +115,7 @@ const (
 	ackDeferrable            // see protocol.AckMessageRequest
 )
 
-// acknowledge sends one request per broker. With ErrInvalidReceipt, refused counts those receipts.
+// acknowledge sends one request per broker, if mayBatch allows it. With ErrInvalidReceipt, refused counts those receipts.
 func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack, urgency ackUrgency) (refused int, _ error) {
 	if len(acks) == 0 {
 		return 0, nil
@@ -138,7 +138,7 @@ func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack, urgency 
 	var invalid atomic.Int64
 	deferrable := urgency == ackDeferrable
 	err := node.Each(batches, func(batch []protocol.Ack) (err error) {
-		if len(batch) > 1 {
+		if len(batch) > 1 && pp.mayBatch(batch) {
 			err = pp.callForReceipt(ctx, batch[0], func(ctx context.Context, conn protocol.Conn) error {
 				resp, err := protocol.Call(ctx, conn, &protocol.BatchAckRequest{Acks: batch, Deferrable: deferrable})
 				if resp != nil {
@@ -163,6 +163,18 @@ func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack, urgency 
 		return first
 	})
 	return int(invalid.Load()), err
+}
+
+// mayBatch reports whether the receipts of one broker can share a request. RocketMQ 5.1.3 reports
+// success for ordered receipts in a batch, and commits none. A pop does not reveal the version.
+func (pp *popper) mayBatch(acks []protocol.Ack) bool {
+	isOrdered := func(a protocol.Ack) bool { return a.Receipt.ReviveQueueID == protocol.OrderedReviveQueueID }
+	if !slices.ContainsFunc(acks, isOrdered) {
+		return true
+	}
+	pp.table.mu.Lock()
+	defer pp.table.mu.Unlock()
+	return pp.isPocketMQ[acks[0].Receipt.BrokerName]
 }
 
 // acknowledgeConsumed acknowledges and counts the messages that a handler has consumed; see persist.

@@ -59,7 +59,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.redelivery = &redelivery{shared: s, flow: r.flow, commits: r.commits, decoder: r.decoder, outcomes: r.outcomes, rebalance: rebalance,
 		sooner: make(chan struct{}, 1), lists: make(map[string]*sendBackList)}
 	r.popper = &popper{shared: s, decoder: r.decoder, outcomes: r.outcomes, redelivery: r.redelivery,
-		calls: make(chan func()), leases: make(map[*popLease]bool)}
+		calls: make(chan func()), leases: make(map[*popLease]bool), isPocketMQ: make(map[string]bool)}
 	r.puller = &puller{shared: s, flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper}
 	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
 	r.workers = &workerPool{shared: s,
