@@ -6,18 +6,18 @@ RUN go mod download
 COPY . .
 ARG VERSION=
 RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.buildVersion=$VERSION" -o /out/pocketmq ./cmd/pocketmq
+RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o /out/as-rocketmq ./internal/cli/storeuser/launcher
 
 FROM alpine:3.22
-# Build with USER_ID=3000 for fixtures that mount directories of the user of Apache's image.
-ARG USER_ID=10001
 ENV ROCKETMQ_HOME=/home/rocketmq/rocketmq
 ENV ROCKETMQ_VERSION=5.3.3
 # Fixtures for Apache's image use bash in commands and health checks.
 RUN apk add --no-cache bash
 COPY cmd/pocketmq/image /tmp/image
-RUN sh /tmp/image/install $USER_ID && rm -r /tmp/image
+COPY --from=build /out/as-rocketmq /tmp/image/as-rocketmq
+RUN sh /tmp/image/install && rm -r /tmp/image
 COPY --from=build /out/pocketmq /usr/local/bin/pocketmq
-USER $USER_ID:$USER_ID
+USER 10001:10001
 WORKDIR $ROCKETMQ_HOME/bin
 VOLUME /data
 # Name server, the broker's VIP channel, broker, replication (mqbroker only), gRPC.

@@ -37,6 +37,7 @@ type Flags struct {
 	notes     []string
 	RouteHost string // brokerIP1 as it is written
 	Home      string // has the directory logs
+	StoreDir  string // of a broker; "" = temporary
 
 	// These override the files.
 	ofProcess, ofBrokers []assignment

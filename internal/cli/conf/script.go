@@ -118,6 +118,7 @@ func (f *Flags) addBrokerDefaults(ctx context.Context, l *Launch, sec *section) 
 		sec.set("storePathRootDir", "")
 		sec.set("storePathCommitLog", "")
 	}
+	f.StoreDir = sec.value("storePathRootDir")
 	if port, err := format.ParsePort(cmp.Or(sec.value("listenPort"), strconv.Itoa(defaultBrokerPort))); err == nil && port != 0 {
 		sec.setDefault("haListenPort", strconv.Itoa(int(port+1)))
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/cli/storeuser"
 	"github.com/pocketmq/pocketmq/internal/dropin"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -74,6 +75,12 @@ func runScript(ctx context.Context, env *command.Env, name string, sc conf.Scrip
 	f, err := sc.Flags(ctx, env.Vars)
 	if err != nil {
 		return command.UsageError{Err: err}
+	}
+	if !sc.Print {
+		err = storeuser.Switch(f.StoreDir)
+		if err != nil {
+			return err
+		}
 	}
 	note := func(text string, args ...any) { noteTo(env, name)("%s", withoutFlags(fmt.Sprintf(text, args...))) }
 	if err := runServe(ctx, f, env, note); err != nil {
