@@ -89,3 +89,17 @@ func TestMQAdminReachesTheBrokerOfItsFlagAtThatAddress(t *testing.T) {
 		mqadmin(t, "%s -n %s -b %s", line, ns, b.addr)
 	}
 }
+
+func TestMQAdminFindsMessagesByBothIDs(t *testing.T) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
+		o.publish("early", "late")
+		sent, err := o.c.Admin().Search(o.Context(), "orders", pocketmq.Query{OldestFirst: true})
+		require.NoError(o, err)
+		one := o.ok("mqadmin queryMsgById -i " + sent[0].OffsetMsgID)
+		assert.Regexp(o, `^OffsetID: +`+sent[0].OffsetMsgID+`\nTopic: +orders\nTags: +\[tearly\]\n`, one)
+		both := o.ok("mqadmin queryMsgById -t orders -i " + sent[0].MsgID + "," + sent[1].MsgID)
+		assert.Regexp(o, `(?s)Message Body: +early\n.*Message Body: +late\n`, both)
+		o.fails("mqadmin queryMsgById -i 7F000001000100000000000000000001", command.ExitFailure, "found no message")
+		o.fails("mqadmin queryMsgById -t orders", command.ExitUsage, "missing -i")
+	})
+}

@@ -19,6 +19,8 @@ expect SEND_OK sh mqadmin sendMessage -t TopicTest -p hello
 expect sendStatus=SEND_OK sh tools.sh org.apache.rocketmq.example.quickstart.Producer
 expect 'Receive New Messages: .*Hello RocketMQ' sh tools.sh org.apache.rocketmq.example.quickstart.Consumer --count 1001
 expect 'broker-b +7 +0 +12[56] ' sh mqadmin topicStatus -t TopicTest
+sent=$(sh mqadmin sendMessage -t Other -p wanted | awk '/SEND_OK/ { print $4 }')
+expect 'Message Body: +wanted' sh mqadmin queryMsgById -i "$sent"
 group=please_rename_unique_group_name_4
 expect 'Consume Diff Total: 0' sh mqadmin consumerProgress -g $group
 expect "DefaultCluster +TopicTest +$group" sh mqadmin topicList -c

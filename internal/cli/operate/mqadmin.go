@@ -33,7 +33,7 @@ type mqadmin struct {
 func MQAdminCommand(env *command.Env) *cobra.Command {
 	m := &mqadmin{ClientFlags: ClientFlags{Env: env}}
 	cmd := command.Parent("mqadmin", "set up a cluster as Apache RocketMQ's image does",
-		m.updateTopic(), m.deleteTopic(), m.topicList(), m.topicRoute(), m.topicStatus(), m.sendMessage(),
+		m.updateTopic(), m.deleteTopic(), m.topicList(), m.topicRoute(), m.topicStatus(), m.sendMessage(), m.queryMsgByID(),
 		m.updateSubGroup(), m.deleteSubGroup(), m.consumerProgress(),
 		m.clusterList(), m.brokerStatus(), m.getBrokerConfig(), m.updateBrokerConfig(), m.getNamesrvConfig())
 	cmd.Long = "Stands in for Apache RocketMQ's script of this name in the container image.\nUnlike that script, it exits with 1 or 2 after a failure."
