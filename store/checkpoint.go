@@ -73,6 +73,7 @@ func (c *checkpointer) writeDue() {
 	if c.cfg.Throwaway || !c.wanted() {
 		return
 	}
+	c.signals.checkpoints.Add(1)
 	err := c.write(false)
 	if errors.Is(err, errCheckpointEarly) {
 		c.signals.checkpointDue.Store(true) // it will be synced soon

@@ -98,6 +98,7 @@ type diskProbe struct {
 	// The positions of the log then, and all bytes that it had ever held.
 	first, dispatched, written int64
 	logged                     int64
+	checkpoints                int64 // signals.checkpoints then
 
 	done chan struct{} // closed when the other fields are set
 	free int64
@@ -153,6 +154,7 @@ func (g *diskGuard) measure() {
 func (g *diskGuard) beginMeasurement() *diskProbe {
 	g.measuredAt.Store(nowMillis())
 	probe := &diskProbe{begun: time.Now(), first: g.log.First(), dispatched: g.dispatched(), written: g.log.Written()}
+	probe.checkpoints = g.signals.checkpoints.Load()
 	g.ledger.beginMeasurement(g.nextPosition())
 	probe.awaited = g.awaited.Swap(nil)
 	if files := g.log.Files(); len(files) > 0 {

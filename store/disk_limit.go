@@ -36,6 +36,9 @@ func (c Config) fitDisk() Config {
 	if c.capacity > 0 { // a checkpoint holds the key index's table
 		c.tableEntries = int(min(int64(c.tableEntries), max(c.capacity>>11, 1024)))
 	}
+	if blocks := int(c.derivedBlocks()); blocks > 0 { // one burst can write many runs
+		c.indexBlocks = min(c.indexBlocks, blocks/2)
+	}
 	return c
 }
 

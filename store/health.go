@@ -20,10 +20,11 @@ type signals struct {
 	flusherWake, janitorWake chan struct{}
 	janitorStop              chan struct{} // closed once
 
-	prepareDue    atomic.Bool // the next log file is needed
-	rollDue       atomic.Bool // a compaction has begun; see janitor.rollDerived
-	rulesDue      atomic.Bool // Config.Rules must be applied before the next tick
-	checkpointDue atomic.Bool // the janitor will write a checkpoint within the interval
+	prepareDue    atomic.Bool  // the next log file is needed
+	rollDue       atomic.Bool  // a compaction has begun; see janitor.rollDerived
+	rulesDue      atomic.Bool  // Config.Rules must be applied before the next tick
+	checkpointDue atomic.Bool  // the janitor will write a checkpoint within the interval
+	checkpoints   atomic.Int64 // begun by the janitor
 }
 
 func (g *signals) start() {

@@ -92,7 +92,8 @@ func (j *janitor) runJobs(ticked, checkpointDue bool) {
 		j.pauses.save()
 		j.flusher.repairIfTransient()
 	}
-	if checkpointDue || j.guard.tight.Load() && j.extents.HasRetired() { // a checkpoint removes them
+	freesSpace := j.guard.tight.Load() && j.extents.RetiredBytes() > 0 // a checkpoint removes them
+	if checkpointDue || freesSpace {
 		j.checkpointer.writeDue()
 	}
 }

@@ -17,6 +17,8 @@ const (
 	indexedBytes = consumequeue.UnitSize + 2*keyBytes
 	// keyBytes is an entry of the key index.
 	keyBytes = 12
+	// storedKeyBytes adds its part of the headers in the smallest index files.
+	storedKeyBytes = 18
 	// fileOverhead is the directory of a log file, and the rest of its last block.
 	fileOverhead = 2 * vfs.BlockSize
 	// survivorBytes is the entry of a copy in the checkpoint, and in the file that replaces that.
@@ -51,7 +53,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 			k.bytes += indexedBytes
 		}
 		if p == ForMessage {
-			k.bytes += int64(max(r.keys-2, 0)) * keyBytes
+			k.bytes += int64(max(r.keys-2, 0)) * storedKeyBytes
 		}
 		k.fanOut = max(k.fanOut, int64(r.light))
 		record := message.View(b.buf[r.at : r.at+r.size])
@@ -107,7 +109,7 @@ func (c *Config) keptCost(record message.View) int64 {
 	total := int64(firstCopyBytes)
 	for name := range bytes.SplitSeq(lightQueuesOf(record), []byte{','}) {
 		if len(name) > 0 {
-			total += c.storedBytes(int64(len(record)+copyFixed+lightOffsetsRoom(1))) + survivorBytes
+			total += c.storedBytes(int64(len(record)+copyFixed+lightOffsetsRoom(1))) + survivorBytes + furtherKeyBytes(record)
 			total += c.sweepOf(len(name)).total() + queueBytes(len(name), 1) + consumerBytes(len(name))
 		}
 	}
@@ -116,8 +118,13 @@ func (c *Config) keptCost(record message.View) int64 {
 
 // waitingCost returns the later cost of a message that has yet to enter its queues.
 func (c *Config) waitingCost(record message.View) int64 {
+	return waitingStateBytes + indexedBytes + furtherKeyBytes(record) + c.keptCost(record)
+}
+
+// furtherKeyBytes returns the index entries of a message beyond those in indexedBytes.
+func furtherKeyBytes(record message.View) int64 {
 	keys, _ := message.PropertyBytes(record.Properties(), message.PropKeys)
-	return waitingStateBytes + indexedBytes + int64(bytes.Count(keys, []byte{' '}))*keyBytes + c.keptCost(record)
+	return int64(bytes.Count(keys, []byte{' '})) * storedKeyBytes
 }
 
 // lightQueuesOf returns the light queues that a message has entered or will enter, separated by commas.

@@ -47,7 +47,8 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 		}
 	}
 	hasDeleted := g.log.First() != probe.first
-	isSettled := !hasDeleted && g.nextPosition()-1 <= probe.dispatched
+	hasCheckpointed := g.signals.checkpoints.Load() != probe.checkpoints // the disk held two checkpoints for a moment
+	isSettled := !hasDeleted && !hasCheckpointed && g.nextPosition()-1 <= probe.dispatched
 	if s != nil {
 		d = g.ledger.demands(s.fanOut)
 		if earlier == earlierCountable {
@@ -74,6 +75,7 @@ func (g *diskGuard) worstLoad(d demands) load {
 	size, records := g.log.Size(), g.log.Written()-g.log.First()+1
 	largest := min(size, maxLargestRecord)
 	worst := load{live: size, debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), step: largest, largest: largest}
+	worst.debt += g.index.Size().Unwritten
 	if g.queues.Light() > 0 || d.fanOut > 0 {
 		worst.debt += max(d.fanOut, 1) * (size + size/4 + 2*worst.debt)
 	}
@@ -85,8 +87,8 @@ func (l limit) isFar(worst load, d demands) bool {
 	return l.free >= max(l.wanted+worst.debt, l.needed(worst)+d.refused+l.min/4)
 }
 
-// floorsOf returns the floors of each limit. A measurement is settled if no append or deletion has
-// overlapped it, and all keys are read. Any other may count a record and its replacement as live, or
+// floorsOf returns the floors of each limit. A measurement is settled if no append, deletion or checkpoint
+// has overlapped it, and all keys are read. Any other may count a record and its replacement as live, or
 // miss freed space. It must not lower the room, because a false deficit would give the cleaner's
 // share away. In a true one, the higher floors refuse appends, and so a settled measurement follows.
 func (g *diskGuard) floorsOf(state *spaceState, isSettled bool) (list []floors) {

@@ -30,7 +30,10 @@ func (s *survey) reach(usable int64) int {
 func (s *survey) load(cfg *Config, reach int) load {
 	growth := s.growth()
 	peak := slices.Max(growth)
-	ld := load{debt: peak + s.owed, largest: s.largest, gain: peak - slices.Max(growth[reach:]), outcomes: s.outcomes, waiting: s.waiting}
+	ld := load{
+		debt: peak + s.owed, largest: s.largest, gain: peak - slices.Max(growth[reach:]),
+		outcomes: s.outcomes, postponed: s.postponed, pinnedState: s.pinnedState, waiting: s.waiting,
+	}
 	var newFiles int64
 	for i, file := range s.loads {
 		size := s.files[i].Bytes()

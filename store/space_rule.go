@@ -54,6 +54,10 @@ type load struct {
 	largest  int64 // the largest of them
 	gain     int64 // by how much cleaning can raise the free space less the debt
 	outcomes int64 // the retries and dead letters among them
+	// postponed is the debt for delivering those of the outcomes that wait.
+	postponed int64
+	// pinnedState is the part of live that Config.Pins gives in bytes. It grows with deliveries that stay unfinished.
+	pinnedState int64
 	// consumed is the debt that an offset reset can add. Deleting the consumed records ends it.
 	consumed int64
 	waiting  bool // some of the live records have yet to enter their queues
@@ -134,6 +138,11 @@ type floors struct {
 // room returns the free space less the debt after a full pass of the cleaner.
 func (l limit) room(ld load) int64 { return l.free - ld.debt + ld.gain }
 
+// limitsPins reports whether the pinned state has used up the share of outcomes. A small state is not the cause of a deficit.
+func (l limit) limitsPins(ld load) bool {
+	return l.keeps && ld.pinnedState > l.unit()/2 && l.room(ld) < l.shares(ld).belowOutcomes()
+}
+
 // floors returns the floors under a load, for at least its room. Admission leaves room for all shares,
 // so they are incomplete only if the limit was lowered or another program has taken the disk. Then
 // they extend above Config.MaxBytes, and shrink on a disk.
@@ -146,8 +155,8 @@ func (l limit) floors(ld load, room int64) floors {
 	if missing > l.unit()/4 {
 		f.replacement = unreachableFloor
 	}
-	// The shares of a disk would shrink until no waiting message could be delivered.
-	if missing > l.unit()/2 && !l.ofDir && ld.waiting {
+	// The shares of a disk would shrink until no waiting message could be delivered. A few that wait for long stop no others.
+	if missing > l.unit()/2 && !l.ofDir && ld.postponed > l.unit()/4 {
 		f.postponement = unreachableFloor
 	}
 	return f

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -171,6 +172,28 @@ func TestADeletionDuringAMeasurementCausesNoDeficit(t *testing.T) {
 	})
 }
 
+// The debt includes the file that replaces the checkpoint, so a measurement that sees it counts it twice.
+func TestACheckpointDuringAMeasurementCausesNoDeficit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLogDisk(t, func(cfg *Config) { cfg.CheckpointInterval = time.Second })
+		d.put("a", 100, 16)
+		d.leave(1200)
+		d.put("a", 1, 1)
+		require.NoError(t, d.Sync(t.Context()))
+		synctest.Wait()
+		measured := make(chan struct{})
+		d.probing.Store(&measured)
+		d.size.Add(-1 << 20)
+		d.DeleteExpired()
+		pass(2 * time.Second)
+		d.size.Add(1 << 20)
+		close(measured)
+		synctest.Wait()
+
+		assert.Equal(t, noDeficit, d.guard.ledger.state().floors[0].deficit)
+	})
+}
+
 func TestAStepDoesNotLendTheDebtToDeliveries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newLogDisk(t)
@@ -235,11 +258,12 @@ func TestPostponedOutcomesLeaveADiskItsShareOfDeliveries(t *testing.T) {
 	l := limit{free: 1 << 20, min: 700 << 10, keeps: true}
 	ld := load{live: 2 << 20, step: 90 << 10, largest: 400, waiting: true}
 	for ; l.free >= l.floors(ld, l.room(ld)).postponement+ld.largest; ld.debt += 300 {
+		ld.postponed += 300
 	}
 	f := l.floors(ld, l.room(ld))
 	assert.Greater(t, l.free-f.delivery-f.gain, int64(32<<10), "what a delivery has while the garbage is not worth cleaning")
-	ld.waiting = false
-	assert.Equal(t, f.delivery, l.floors(ld, l.room(ld)).postponement, "no delivery would end the wait")
+	ld.postponed = 300
+	assert.Equal(t, f.delivery, l.floors(ld, l.room(ld)).postponement, "one message may wait for days")
 }
 
 func TestAFailedCheckpointReturnsItsSpace(t *testing.T) {

@@ -75,6 +75,7 @@ type counting struct {
 	known, next runCache // of the last survey, and for the next
 	records     int64    // live, in queues
 	checkpoint  int64    // its size once they have been moved, without the key index
+	lightBytes  int64    // of the originals that light queues have yet to copy
 }
 
 // count surveys the log for a deletion for a reason. It counts the consumed records of the light queues that rules hold.
@@ -99,7 +100,7 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 	c.noteFanOut()
 	c.addPins(pins)
 	c.addUndispatched()
-	c.addCheckpoint()
+	c.addDerivedFiles()
 	if sv.mu.runs == nil {
 		sv.mu.runs = make(map[DeletionReason]runCache)
 	}
@@ -115,17 +116,6 @@ func (c *counting) noteFanOut() {
 	for i, f := range c.files {
 		c.fanOut = max(c.fanOut, c.loads[i].copies.entries/max(f.Bytes(), 1))
 	}
-}
-
-// addCheckpoint adds the growth of the checkpoint, and the file that replaces it.
-func (c *counting) addCheckpoint() {
-	const keysPerCopy = 3
-	if c.records == 0 {
-		return
-	}
-	size := c.checkpoint + c.records*consumequeue.SurvivorSize + min(int64(c.cfg.tableEntries), keysPerCopy*c.records)*keyBytes
-	present := c.checkpointer.last.size.Load()
-	c.owed += 2*max(size, present) - present
 }
 
 // addConsumed adds what the consumed records of lite topics would cost if an offset reset held them again.
@@ -189,6 +179,9 @@ func (qc *queueCount) addIfTombstone(offset, position, size int64) {
 
 func (qc *queueCount) addRun(r run) {
 	qc.add(r.position, r.end-r.first, r.copies, r.largest).originals += r.end - r.first
+	if isLight(qc.q.Key) {
+		qc.lightBytes += r.copies.entries - (r.end-r.first)*copyFixed
+	}
 }
 
 func (qc *queueCount) addUnit(u Unit) {
@@ -305,6 +298,7 @@ func (c *counting) addPins(pins []pin) {
 		file := c.fileOf(p.position)
 		if p.bytes != 0 {
 			file.copies.entries += max(p.bytes, 0)
+			c.pinnedState += max(p.bytes, 0)
 			continue
 		}
 		w, known := c.mu.waiting[p.position]
@@ -319,6 +313,7 @@ func (c *counting) addPins(pins []pin) {
 		c.fanOut = max(c.fanOut, w.fanOut)
 		if w.isOutcome {
 			c.outcomes += copies.total()
+			c.postponed += w.later
 		}
 	}
 	c.mu.waiting = waiting
@@ -358,13 +353,15 @@ func (c *counting) addUndispatched() {
 
 // survey is the result of a count.
 type survey struct {
-	files    []*commitlog.File
-	loads    []fileLoad // by file
-	owed     int64      // later costs outside the log's copies
-	largest  int64      // of the live records
-	outcomes int64      // see load
-	waiting  bool       // see load
-	fanOut   int64      // about the most light queues of a live record
+	files       []*commitlog.File
+	loads       []fileLoad // by file
+	owed        int64      // later costs outside the log's copies
+	largest     int64      // of the live records
+	outcomes    int64      // see load
+	pinnedState int64      // see load
+	postponed   int64      // see load
+	waiting     bool       // see load
+	fanOut      int64      // about the most light queues of a live record
 
 	compacted  bool // it has counted compacted queues for space
 	unreadKeys bool // some of their records may supersede others

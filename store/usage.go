@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -43,6 +44,13 @@ func (s *Store) Usage() Usage {
 	}
 	u.DirBytes, u.RoomBytes = s.guard.dirBytes(), s.guard.ledger.room()
 	return u
+}
+
+// LimitsPins reports whether the state that Config.Pins gives in bytes must stop growing, because it
+// would take the space that delivers the kept records. It reflects the last measurement.
+func (s *Store) LimitsPins() bool {
+	state := s.guard.ledger.state()
+	return slices.ContainsFunc(state.limits, func(l limit) bool { return l.limitsPins(state.load) })
 }
 
 // freeBytes is the default of Config.FreeBytes.

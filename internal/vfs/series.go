@@ -152,11 +152,14 @@ func (s *Series) Retire(below uint32) error {
 	return closeFiles(s.retired...)
 }
 
-// HasRetired reports whether RemoveRetired has work.
-func (s *Series) HasRetired() bool {
+// RetiredBytes returns what RemoveRetired would free.
+func (s *Series) RetiredBytes() (bytes int64) {
 	s.Mu.RLock()
 	defer s.Mu.RUnlock()
-	return len(s.retired) > 0
+	for _, f := range s.retired {
+		bytes += int64(f.Blocks) * BlockSize
+	}
+	return bytes
 }
 
 // RemoveRetired deletes the retired files. The next call retries those that it cannot delete.

@@ -205,6 +205,13 @@ func (x *Extents) NextBlock() uint32 {
 	return x.Next
 }
 
+// UnwrittenBytes returns the size of the blocks that are in no file yet.
+func (x *Extents) UnwrittenBytes() int64 {
+	x.Mu.RLock()
+	defer x.Mu.RUnlock()
+	return int64(len(x.chunk))
+}
+
 // Roll skips the rest of the last file if at least limit of its blocks are used.
 func (x *Extents) Roll(limit uint32) error {
 	x.Mu.Lock()

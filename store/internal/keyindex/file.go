@@ -222,3 +222,27 @@ func (x *Index) Roll(limit uint32) error {
 	_, _, err := x.fileFor(uint32(x.FileBlocks))
 	return err
 }
+
+// Size is that of the entries in use, in bytes.
+type Size struct {
+	Total     int64
+	FirstFile int64 // in the oldest file
+	Unwritten int64 // in tables
+}
+
+// Size counts each table as the run that it will become, in a new file.
+func (x *Index) Size() (size Size) {
+	v := x.view()
+	for _, r := range v.runs {
+		bytes := int64(r.blocks()) * vfs.BlockSize
+		size.Total += bytes
+		if r.file == v.runs[0].file {
+			size.FirstFile += bytes
+		}
+	}
+	for _, t := range v.tables() {
+		size.Unwritten += int64(2+dataBlocks(t.Entries)) * vfs.BlockSize
+	}
+	size.Total += size.Unwritten
+	return size
+}

@@ -1,0 +1,42 @@
+package store
+
+import (
+	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
+)
+
+// The debt of the files that are derived from the log: the checkpoint, the key index and the extents.
+
+// addDerivedFiles adds the most by which they grow while the live records are moved.
+func (c *counting) addDerivedFiles() {
+	if c.records > 0 {
+		c.owed += c.checkpointGrowth()
+	}
+	if c.cfg.keeps() && (c.records > 0 || c.waiting) {
+		c.owed += c.indexGrowth() + c.extentGrowth()
+	}
+}
+
+// checkpointGrowth includes the file that replaces the checkpoint.
+func (c *counting) checkpointGrowth() int64 {
+	const keysPerCopy = 3
+	size := c.checkpoint + c.records*consumequeue.SurvivorSize + min(int64(c.cfg.tableEntries), keysPerCopy*c.records)*keyBytes
+	present := c.checkpointer.last.size.Load()
+	return 2*max(size, present) - present
+}
+
+// indexGrowth returns that of the key index. Its first file stays until all its records are moved. Each
+// light queue's copy repeats the keys of its message, which are estimated from the log's average.
+// The key for a copy's first position takes the place of its consume-queue entry.
+func (c *counting) indexGrowth() int64 {
+	size := c.index.Size()
+	perLogByte := float64(size.Total) / float64(max(c.log.Size(), 1))
+	return size.Unwritten + size.FirstFile + scaled(c.lightBytes, perLogByte)
+}
+
+// extentGrowth returns that of the extents. Their first file stays until none of its blocks is in use.
+func (c *counting) extentGrowth() int64 {
+	firstInUse := c.queues.LowestBlock(c.extents.NextBlock()) % consumequeue.ExtentBlocks
+	unused := int64(firstInUse)*vfs.BlockSize + c.extents.RetiredBytes()
+	return max(int64(c.cfg.derivedBlocks())*vfs.BlockSize-unused, 0) + c.extents.UnwrittenBytes()
+}
