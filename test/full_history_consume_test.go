@@ -3,9 +3,11 @@ package pocketmq_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -112,6 +114,14 @@ func (h *fullHistory) setFailure(failure handlerFailure) {
 	}
 }
 
+// lengthenErrors makes each further outcome of a message larger than its last one.
+func (h *fullHistory) lengthenErrors() {
+	h.rec.Op("the handlers' error becomes long")
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.cause = errors.New(strings.Repeat("long ", 200))
+}
+
 // endFailures lets handlers succeed for every message that has been sent.
 func (h *fullHistory) endFailures() {
 	h.setFailure("")
@@ -147,12 +157,12 @@ func (h *fullHistory) handle(g *fullGroup, msg *pocketmq.MessageExt) error {
 	g.hasFailed = g.hasFailed || failure != ""
 	switch failure {
 	case plainFailure:
-		return errTrial
+		return h.cause
 	case retryInFailure:
-		return pocketmq.RetryIn(errTrial, h.mix.RetryIn)
+		return pocketmq.RetryIn(h.cause, h.mix.RetryIn)
 	case deadLetterFailure:
 		g.givenUp[id] = true
-		return pocketmq.DeadLetter(errTrial)
+		return pocketmq.DeadLetter(h.cause)
 	default:
 		delete(g.owed, id)
 		return nil
@@ -195,6 +205,18 @@ func (h *fullHistory) resendDeadLetters() {
 			h.rec.Op("resend %d dead letters of group %s", len(resent), g.name)
 		}
 		require.NoError(h.t, err, "resend dead letters")
+	}
+}
+
+// resendDuringFaults resends dead letters to groups that cannot finish them, so it may lack space.
+func (h *fullHistory) resendDuringFaults() {
+	for _, g := range h.groups {
+		h.allowRepeats(g)
+		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, nil)
+		h.rec.Op("resend %d dead letters of group %s: %v", len(resent), g.name, err)
+		if err != nil {
+			require.ErrorIs(h.t, err, pocketmq.ErrDiskFull)
+		}
 	}
 }
 

@@ -110,9 +110,11 @@ type fullMix struct {
 	RetentionBytes int64
 	Table          bool // a compacted topic shares the space
 	// MaxAge is that of topic T, or 0. It may delete messages, but must report them.
-	MaxAge   time.Duration
-	Discards bool // open transactions use up their checks, and are resumed when all faults end
-	Resends  bool // dead letters are resent when all faults end
+	MaxAge     time.Duration
+	Discards   bool // open transactions use up their checks, and are resumed when all faults end
+	Resends    bool // dead letters are resent in each outage, and when all faults end
+	LongErrors bool // the handlers' error becomes long during an outage
+	Keys       int  // of each message
 }
 
 func drawFullMix(rng *rand.Rand) fullMix {
@@ -153,6 +155,8 @@ func drawFullMix(rng *rand.Rand) fullMix {
 	mayStartAboveLimit := m.has(changeLimit) && !m.OnDisk // resuming one by one would exceed drainTime
 	m.Discards = rng.IntN(2) == 0 && !mayStartAboveLimit
 	m.Resends = rng.IntN(3) == 0
+	m.LongErrors = rng.IntN(3) == 0
+	m.Keys = pick(rng, []int{0, 0, 0, 1, 30})
 	return m
 }
 

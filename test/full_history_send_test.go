@@ -181,6 +181,9 @@ func (h *fullHistory) forget(batch []*pocketmq.Message) {
 
 func (h *fullHistory) build(m fullMessage) pocketmq.Message {
 	msg := pocketmq.Message{Topic: "T", Body: fullBodies[:m.size]}
+	for key := range h.mix.Keys {
+		msg.Keys = append(msg.Keys, fmt.Sprint(key))
+	}
 	switch {
 	case m.route == lightRoute:
 		msg.LightQueues = h.lightQueues()

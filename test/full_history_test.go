@@ -42,7 +42,7 @@ const (
 func TestFullBrokerHistories(t *testing.T) {
 	t.Parallel()
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(12, 100)), func(t *testing.T, rec *testenv.Run) {
-		h := newFullHistory(t, rec)
+		h := newFullHistory(t, rec, drawFullMix)
 		h.fill()
 		for _, operation := range h.drawOperations() {
 			operation()
@@ -75,13 +75,15 @@ type fullHistory struct {
 	mu        sync.Mutex // guards what follows, and the groups' models
 	groups    []*fullGroup
 	messages  []fullMessage // by Message.Flag
+	cause     error         // of the handlers' failures
 	decides   bool          // checks decide the open transactions
 	violation string        // the first that a callback has seen
 }
 
-func newFullHistory(t *testing.T, rec *testenv.Run) *fullHistory {
+func newFullHistory(t *testing.T, rec *testenv.Run, drawMix func(*rand.Rand) fullMix) *fullHistory {
 	h := &fullHistory{t: t, rec: rec, rng: rand.New(rand.NewPCG(rec.Seed, 0)), dir: t.TempDir(), bounded: true}
-	h.mix = drawFullMix(h.rng)
+	h.mix = drawMix(h.rng)
+	h.cause = errTrial
 	h.limit = h.mix.Limit
 	rec.Op("mix %+v", h.mix)
 	for i, kind := range h.mix.Readers {
@@ -274,6 +276,12 @@ func (h *fullHistory) outage() {
 	}
 	if h.mix.has(killBroker) && h.rng.IntN(2) == 0 {
 		h.kill()
+	}
+	if h.mix.LongErrors {
+		h.lengthenErrors()
+	}
+	if h.mix.Resends {
+		h.resendDuringFaults()
 	}
 	h.sleep(d / 2)
 	h.rec.Op("the outage ends")

@@ -21,6 +21,13 @@ import (
 // made a dead letter.
 const retryUnreadable = 10 * time.Second
 
+// While the entries take too much of a full broker, a queue with openWhileFull of them delivers no
+// new message. A waiting pop checks that again after roomPoll.
+const (
+	openWhileFull = 32
+	roomPoll      = time.Second
+)
+
 // selection is what a pop would deliver. Service.release lets a later one reuse its memory.
 type selection struct {
 	spare       [4 * protocol.MaxPopMessages]chosen // for the first queue with messages
@@ -67,7 +74,7 @@ type picked struct {
 	hasEntries bool
 	due        []entry // not examined yet
 	early      []int64 // see queue.early
-	blocked    bool    // entries keep an ordered pop from new messages
+	blocked    bool    // entries keep the pop from new messages
 	messages   []chosen
 }
 
@@ -154,6 +161,7 @@ func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, v
 	}
 	committed, _ := s.Log.Meta.Offsets.Query(r.Group, r.Topic, id)
 	p.start = committed
+	hasManyOpen := false
 	s.State.view(p.Key, func(q *queue) {
 		p.start, p.hasEntries, q.ordered = max(committed, q.next), q.open > 0, r.ordered
 		switch {
@@ -169,12 +177,17 @@ func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, v
 			p.blocked = len(p.due) < q.open || slices.ContainsFunc(p.due, func(e entry) bool { return e.deadline > now })
 		default:
 			p.due, visibleAt = q.due(false, now, limit)
+			hasManyOpen = q.open >= openWhileFull
 		}
 	})
 	st := s.Log.Storage.Store()
 	p.next, p.end = p.start, st.MaxOffset(r.Topic, id)
 	if r.notification && p.start < p.end && st.MinOffset(r.Topic, id) == p.end {
 		p.end = p.start // retention has deleted the backlog
+	}
+	if hasManyOpen && p.start < p.end && s.isFull() && st.LimitsPins() {
+		p.blocked = true
+		visibleAt = min(visibleAt, now+roomPoll.Milliseconds())
 	}
 	if s.Chaos.On() && !p.blocked && p.start < p.end {
 		if p.end = s.Chaos.Limit(nil, r.Group, r.Topic, id, p.start, p.end); p.end == p.start {

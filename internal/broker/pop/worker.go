@@ -145,11 +145,11 @@ func (w *worker) deadLetter(k Key) error {
 		rec.Properties = message.WithLastError(rec.Properties, expiredReason)
 		markDeadLetter(&rec, k, e.offset)
 		rec.ReconsumeTimes, rec.PreparedTransactionOffset = rec.ReconsumeTimes-1+e.deliveries, statemark.Pop.Closing(e.pin)
-		write := func(purpose store.Purpose) error {
+		write := func(purpose store.Purpose, rec message.Record) error {
 			defer w.noteWritten(change{Key: k, dead: true})
 			return w.Log.AppendFor(purpose, v.Position(), rec)
 		}
-		if err := w.Outcome(k.Group, v.Position(), write); err != nil {
+		if err := w.Outcome(k.Group, v.Position(), rec, write); err != nil {
 			unstored = err
 			break
 		}

@@ -1,6 +1,7 @@
 package retain
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -36,9 +37,9 @@ type replacement struct {
 	at time.Time
 }
 
-// Replace returns the purpose of a group's outcome that releases the message at a position. The caller
-// stores the outcome, and calls undo if that fails. undo is nil if the outcome would not release
-// the message, or if another such outcome is unfinished.
+// Replace returns the last purpose to try for a group's outcome that releases the message at a position.
+// The caller stores the outcome, and calls undo if that fails. undo is nil if the outcome would not
+// release the message, or if another such outcome is unfinished.
 func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo func()) {
 	v, err := p.Storage.Store().Record(position)
 	if err != nil {
@@ -65,7 +66,8 @@ func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo fu
 	started := &replacement{own, time.Now()}
 	r.last = started
 	purpose := store.ForReplacement
-	if isResend || message.IsRetryTopic(own.queue.Topic) { // it has the properties of an outcome already
+	// A further outcome need not grow. A resend does, so it waits until the group has finished the earlier ones.
+	if message.IsRetryTopic(own.queue.Topic) || isResend && !r.hasRetriesLocked(group) {
 		purpose = store.ForDelivery
 	}
 	return purpose, func() {
@@ -75,6 +77,18 @@ func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo fu
 			r.last = nil
 		}
 	}
+}
+
+// hasRetriesLocked reports whether a group has a backlog in its retry topic.
+func (r *replacements) hasRetriesLocked(group string) bool {
+	topic := message.RetryTopic(group)
+	isBehind := func(one reader) bool { return one.group == group && one.lag > 0 }
+	for queue, readers := range r.readers {
+		if queue.Topic == topic && slices.ContainsFunc(readers, isBehind) {
+			return true
+		}
+	}
+	return false
 }
 
 // outcomesWait reports whether consumers are repeating outcomes for lack of space.

@@ -65,7 +65,7 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	var at replication.Appended
 	var bytes int
 	var illegal error
-	err = h.Outcome(q.Group, q.Position, func(purpose store.Purpose) (err error) {
+	err = h.Outcome(q.Group, q.Position, rec, func(purpose store.Purpose, rec message.Record) (err error) {
 		batch := h.Storage.Store().NewBatch()
 		if illegal = batch.Add(&rec); illegal != nil {
 			return illegal
@@ -96,34 +96,6 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	h.Stats.Stored(at.StoreTime, topic, stats.Normal, 1, bytes)
 	h.countSentBack(at.StoreTime, q.Group, rec.Properties, dead)
 	return &protocol.ConsumerSendMsgBackResponse{}, nil
-}
-
-// Outcome calls write to store a group's retry or dead letter of the message at a position. If the share of
-// outcomes is used up, it tries again with that of deliveries, provided that the copy releases the message.
-func (h *Handlers) Outcome(group string, position int64, write func(store.Purpose) error) error {
-	defer h.syncOutcomes()
-	err := write(store.ForOutcome)
-	if !errors.Is(err, protocol.ErrDiskFull) {
-		return err
-	}
-	purpose, undo := h.Replace(group, position)
-	if undo == nil {
-		return err
-	}
-	if err = write(purpose); err != nil {
-		undo()
-	}
-	return err
-}
-
-// syncOutcomes syncs the copies of durable messages at a broker without Durable. The consumer's
-// commit of the original could otherwise outlast the copy in a power loss.
-func (h *Handlers) syncOutcomes() {
-	if h.Meta.Mark.Partial() {
-		ctx, cancel := context.WithTimeout(h.env.Tasks.Context(), h.FlushTimeout)
-		defer cancel()
-		_ = h.Storage.Store().Sync(ctx) // the copy is written, and the store reports a failing disk
-	}
 }
 
 // isResend reports whether a send-back has the form that Admin.ResendDeadLetter gives it.

@@ -1,0 +1,84 @@
+package pocketmq_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+)
+
+// These histories have fixed operations. Each makes small messages grow after a full broker has accepted them.
+
+func TestLongerErrorsDoNotOverfillABroker(t *testing.T) {
+	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{1000}}, func(h *fullHistory) {
+		h.setFailure(retryInFailure)
+		h.sendUntilRefused()
+		h.lengthenErrors()
+		h.sleep(90 * time.Second)
+	})
+}
+
+func TestResendsToAStoppedGroupDoNotOverfillABroker(t *testing.T) {
+	skipUnlessLong(t)
+	growthHistories(t, fullMix{Readers: []readerKind{popReader}, Bodies: []int{1}}, func(h *fullHistory) {
+		h.setFailure(deadLetterFailure)
+		for range 3 {
+			h.sendUntilRefused()
+			h.sleep(refusalTime)
+		}
+		h.stopGroups()
+		h.resendDuringFaults()
+		h.sleep(refusalTime)
+	})
+}
+
+func TestFailedPopsOfManyGroupsDoNotOverfillABroker(t *testing.T) {
+	skipUnlessLong(t)
+	growthHistories(t, fullMix{Readers: slices.Repeat([]readerKind{popReader}, 6), Bodies: []int{1}}, func(h *fullHistory) {
+		h.stopGroups()
+		h.sendUntilRefused()
+		h.setFailure(retryInFailure)
+		h.startGroups()
+		h.sleep(90 * time.Second)
+	})
+}
+
+func TestDelayLevelsAfterRetryInDoNotOverfillABroker(t *testing.T) {
+	skipUnlessLong(t)
+	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{1}}, func(h *fullHistory) {
+		h.setFailure(retryInFailure)
+		h.sendUntilRefused()
+		h.setFailure(plainFailure)
+		h.sleep(80 * time.Second)
+	})
+}
+
+func skipUnlessLong(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("filling a broker with the smallest messages is slow: set POCKETMQ_LONG=1")
+	}
+}
+
+// growthHistories completes a mix, and runs the operations under MaxBytes and on a disk.
+func growthHistories(t *testing.T, mix fullMix, operate func(*fullHistory)) {
+	t.Parallel()
+	mix.Limit = smallLimit
+	mix.Routes = []messageRoute{mix.Readers[0].route()}
+	mix.Timings = []messageTiming{atOnce}
+	mix.Batches = true
+	mix.RetryIn = time.Minute
+	mix.MaxReconsume = 1 << 20
+	for _, mix.OnDisk = range []bool{false, true} {
+		t.Run(fmt.Sprint("OnDisk=", mix.OnDisk), func(t *testing.T) {
+			testenv.Histories(t, testenv.Seeds(1, 1), func(t *testing.T, rec *testenv.Run) {
+				h := newFullHistory(t, rec, func(*rand.Rand) fullMix { return mix })
+				operate(h)
+				h.drain()
+				h.refill()
+			})
+		})
+	}
+}
