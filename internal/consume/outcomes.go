@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -39,6 +40,8 @@ type handlerOutcome struct {
 	store func(context.Context) error
 	// renew extends the invisible time of a popped message. It is nil for a pulled one.
 	renew func(context.Context) error
+	// renewedIn is the start of the last round of renewals that served it. Owned by outcomeWaiter.loop.
+	renewedIn time.Time
 
 	// Guarded by queueTable.mu.
 	ack     protocol.Ack // of a popped message
@@ -156,14 +159,19 @@ func (ow *outcomeWaiter) loop(h *heldQueue) {
 		pause = min(pause, renewal)
 	}
 	renewAt := time.Now().Add(renewal - pause)
+	var began time.Time // of an unfinished round of renewals
 	for ow.remain(h) {
 		if node.Sleep(ow.tasks.ctx, pause) != nil {
 			ow.giveUp(h)
 			return
 		}
 		for stored := true; stored && ow.tasks.ctx.Err() == nil; {
-			if now := time.Now(); !now.Before(renewAt) && ow.renew(h) {
-				renewAt = now.Add(renewal - pause/2)
+			if now := time.Now(); !now.Before(renewAt) {
+				began = cmp.Or(began, now)
+				if ow.renew(h, began) {
+					renewAt = now.Add(renewal - pause/2)
+					began = time.Time{}
+				}
 			}
 			stored = ow.pass(ow.tasks.settleCtx, h)
 		}
@@ -215,8 +223,9 @@ func (ow *outcomeWaiter) pass(ctx context.Context, h *heldQueue) (stored bool) {
 	return stored
 }
 
-// renew keeps the popped messages of h invisible, and reports whether the broker has served it.
-func (ow *outcomeWaiter) renew(h *heldQueue) (served bool) {
+// renew keeps the popped messages of h invisible, and reports whether the broker has served it. A refused round
+// resumes where it has stopped: repeating its start would take all the space that a full broker frees.
+func (ow *outcomeWaiter) renew(h *heldQueue, round time.Time) (served bool) {
 	if h.pop == nil {
 		return true
 	}
@@ -224,9 +233,13 @@ func (ow *outcomeWaiter) renew(h *heldQueue) (served bool) {
 	all := slices.Concat(slices.Collect(maps.Values(h.outcomes.lines))...)
 	ow.table.mu.Unlock()
 	for _, o := range all {
+		if o.renewedIn.Equal(round) {
+			continue
+		}
 		if temporary(o.renew(ow.tasks.settleCtx)) { // store notices a lost message
 			return false
 		}
+		o.renewedIn = round
 	}
 	return true
 }
