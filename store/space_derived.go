@@ -35,8 +35,10 @@ func (c *counting) indexGrowth() int64 {
 }
 
 // extentGrowth returns that of the extents. Their first file stays until none of its blocks is in use.
+// A few records add little, and their admission has not counted a whole file.
 func (c *counting) extentGrowth() int64 {
 	firstInUse := c.queues.LowestBlock(c.extents.NextBlock()) % consumequeue.ExtentBlocks
 	unused := int64(firstInUse)*vfs.BlockSize + c.extents.RetiredBytes()
-	return max(int64(c.cfg.derivedBlocks())*vfs.BlockSize-unused, 0) + c.extents.UnwrittenBytes()
+	growth := max(int64(c.cfg.derivedBlocks())*vfs.BlockSize-unused, 0)
+	return min(growth, c.records*indexedBytes) + c.extents.UnwrittenBytes()
 }
