@@ -68,13 +68,13 @@ func TestScriptsNameWhatTheyIgnore(t *testing.T) {
 }
 
 // startProxy runs a script with a gRPC endpoint. It returns its two ports, and its proxy.log.
-func startProxy(t *testing.T, args ...string) (ports []string, log string) {
+func startProxy(t *testing.T, javaOptions, jsonMembers string, args ...string) (ports []string, log string) {
 	home := rocketMQHome(t, map[string]string{"logs/empty": ""})
-	args = append(args, "-pc", configFile(t, `{"grpcServerPort":0,"remotingListenPort":0}`))
+	args = append(args, "-pc", configFile(t, `{"grpcServerPort":0,"remotingListenPort":0,`+jsonMembers+"}"))
 	out, errs, exited := make(lineWriter, 1), new(lockedText), make(chan int, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
-		exited <- cli.Run(ctx, &command.Env{Out: out, Err: errs, Vars: map[string]string{"HOME": home}}, args)
+		exited <- cli.Run(ctx, &command.Env{Out: out, Err: errs, Vars: map[string]string{"HOME": home, "JAVA_OPT": javaOptions}}, args)
 		close(out)
 	}()
 	t.Cleanup(func() {
@@ -108,7 +108,7 @@ func TestEachProxyServesBothPortsAndWritesItsLog(t *testing.T) {
 				startMQBroker(t, map[string]string{"HOME": t.TempDir()}, "pocketmq.topics=orders:1", "-n", ns)
 				want = "^rocketmq-proxy startup successfully"
 			}
-			ports, log := startProxy(t, append(c.args, "-n", ns)...)
+			ports, log := startProxy(t, "", "", append(c.args, "-n", ns)...)
 			assert.Regexp(t, want, log)
 			for _, port := range ports {
 				assert.Equal(t, pb.Code_OK, routeStatus(t, "127.0.0.1:"+port, "orders"))
@@ -125,4 +125,27 @@ func TestAScriptIgnoresAKeyWithACommentAndSaysSo(t *testing.T) {
 	require.Equal(t, command.ExitClean, code, output)
 	assert.Contains(t, output, "broker.conf: ignoring listenPort: a comment needs a line of its own\n")
 	assert.Contains(t, output, "\nlistenPort=10911\n")
+}
+
+func TestAScriptIgnoresTheKeysOfTheOtherServerAndSaysSo(t *testing.T) {
+	t.Parallel()
+	file := configFile(t, "brokerName=b deleteWhen=04 listenPort=7000 clusterTest=false")
+	for name, want := range map[string]string{
+		"mqnamesrv": "broker.conf: ignoring keys that are for mqbroker: brokerName, deleteWhen\n",
+		"mqbroker":  "broker.conf: ignoring keys that are for mqnamesrv: clusterTest\n",
+	} {
+		code, output := runScript(t, nil, name, "-p", "-c", file)
+		assert.Equal(t, command.ExitClean, code, output)
+		assert.Contains(t, output, want)
+		assert.Contains(t, output, "\nlistenPort=7000\n")
+	}
+}
+
+func TestANameServerStartsWithApachesDefaults(t *testing.T) {
+	t.Parallel()
+	const defaults = "productEnvName=center clusterTest=false orderMessageEnable=false returnOrderTopicConfigToBroker=true " +
+		"scanNotActiveBrokerInterval=5000 supportActingMaster=false enableAllTopicList=true enableTopicList=true " +
+		"notifyMinBrokerIdChanged=false enableControllerInNamesrv=false needWaitForService=false serverWorkerThreads=8"
+	ns := startScript(t, "mqnamesrv", map[string]string{"HOME": t.TempDir()}, defaults, `address (\S+)\n$`)
+	assert.Contains(t, ns.stop(), "ignoring orderMessageEnable=false")
 }

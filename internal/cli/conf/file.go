@@ -223,7 +223,7 @@ func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 			if name := truncate.Name(a.key); !slices.Contains(s.Ignored, name) {
 				s.Ignored = append(s.Ignored, name)
 			}
-			if a.key == "deleteWhen" || strings.HasPrefix(a.key, "storePath") || strings.HasPrefix(a.key, "broker") { // of RocketMQ's broker
+			if looksLikeBrokerKey(a.key) {
 				ofBroker = a.key
 			}
 		}
@@ -247,6 +247,9 @@ func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 	} else if dropped != nil {
 		s.Notes = append(s.Notes, fmt.Sprintf("%s: -local ignores %s", sec.origin, strings.Join(dropped, ", ")))
 	}
+	if n.withoutOrder {
+		s.Notes = append(s.Notes, sec.origin+": ignoring orderMessageEnable=false: the route of an ordered topic carries its order configuration")
+	}
 	if unnumbered {
 		s.numberMember(b, sec)
 	}
@@ -264,6 +267,11 @@ func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 		return fmt.Errorf("%s has no known key: a broker needs at least brokerName, and a name server listenPort", sec.origin)
 	}
 	return nil
+}
+
+// looksLikeBrokerKey reports whether an unknown key is one of RocketMQ's broker.
+func looksLikeBrokerKey(name string) bool {
+	return name == "deleteWhen" || strings.HasPrefix(name, "storePath") || strings.HasPrefix(name, "broker")
 }
 
 // apply sets the keys to a file's value.

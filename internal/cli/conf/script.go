@@ -51,6 +51,7 @@ func (sc Script) Flags(ctx context.Context, vars map[string]string) (*Flags, err
 	f.Home = l.Home()
 	f.GRPC = proxy.GRPC
 	f.notes = append(proxy.Notes, sec.dropCommented()...)
+	f.notes = append(f.notes, sc.dropForeign(ctx, &sec)...)
 	sec.setDefault("bindAddress", "0.0.0.0")
 	launcher := "runserver.sh"
 	if sc.Broker {
@@ -102,6 +103,32 @@ func (sc Script) nameServers(l *Launch, proxy Proxy, file section) string {
 		return l.NameServers(cmp.Or(sc.NameServers, proxy.NameServers), file.value("namesrvAddr"))
 	}
 	return l.NameServers(cmp.Or(sc.NameServers, file.value("namesrvAddr")), "")
+}
+
+// dropForeign removes the keys of the other kind of server, which RocketMQ skips too. It returns a warning.
+func (sc Script) dropForeign(ctx context.Context, sec *section) (notes []string) {
+	brokerKeys := NewBrokerSpec("").Keys(ctx)
+	nameServerKeys := NewNameServerSpec("").Keys(ctx)
+	var dropped []string
+	sec.settings = slices.DeleteFunc(sec.settings, func(a assignment) bool {
+		_, ofNameServer := findKey(nameServerKeys, a.key)
+		_, ofBroker := findKey(brokerKeys, a.key)
+		ofBroker = ofBroker || looksLikeBrokerKey(a.key)
+		ofOneKind := ofBroker != ofNameServer
+		foreign := ofOneKind && ofBroker != sc.Broker
+		if foreign {
+			dropped = append(dropped, truncate.Name(a.key))
+		}
+		return foreign
+	})
+	if dropped == nil {
+		return nil
+	}
+	other := "mqbroker"
+	if sc.Broker {
+		other = "mqnamesrv"
+	}
+	return []string{fmt.Sprintf("%s: ignoring keys that are for %s: %s", sec.origin, other, truncate.Message(strings.Join(dropped, ", ")))}
 }
 
 // addBrokerDefaults completes the broker's section.

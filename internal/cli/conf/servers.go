@@ -52,6 +52,8 @@ type nameServerSpec struct {
 	KVConfig string // "" = in the data directory
 	Scan     time.Duration
 	Notify   bool
+
+	withoutOrder bool // RocketMQ's default, which causes only a warning
 }
 
 func NewNameServerSpec(origin string) *nameServerSpec {
@@ -73,8 +75,8 @@ func (n *nameServerSpec) Keys(ctx context.Context) []Key {
 		kvConfig,
 		durationKey("scanNotActiveBrokerInterval", "", &n.Scan, pocketmq.DefaultTimings().BrokerScan, time.Millisecond),
 		boolKey("notifyMinBrokerIdChanged", "", &n.Notify),
+		negatedKey("orderMessageEnable", &n.withoutOrder).printedIf(false),
 
-		fixedKey("orderMessageEnable", "true", "routes always carry their order configuration; remove the key"),
 		fixedKey("supportActingMaster", "false", "for failover, set enableControllerMode=true in the brokers' files; remove the key"),
 		fixedKey("clusterTest", "false", "remove the key"),
 		fixedKey("enableControllerInNamesrv", "false", "the controller runs with the brokers; set enableControllerMode there"),
