@@ -96,6 +96,22 @@ func WithFlags(text, clusterFlag string) string {
 	}))
 }
 
+// WithJavaOptions is WithoutGo for the image's scripts, which configure TLS as RocketMQ's JVM does.
+func WithJavaOptions(text string) string {
+	const certificate = "set tls.client.certPath, tls.client.keyPath and tls.test.mode.enable=false, " +
+		"or for a broker tls.server.certPath, tls.server.keyPath and tls.server.trustCertPath"
+	return WithoutGo(apply(text, []rule{
+		{" (ClientAuth), set DialTLS.Certificates", ", " + certificate},
+		{" (TLSEnforcing), set DialTLS", ", add -Dtls.enable=true to JAVA_OPT"},
+		{"has TLSDisabled", "has tls.server.mode=disabled"},
+		{"unset DialTLS", "remove -Dtls.enable=true"},
+		{"DialTLS.RootCAs; for a self-signed test server, set InsecureSkipVerify", "the file of tls.server.trustCertPath"},
+		{"check Certificates, MinVersion and CipherSuites in DialTLS, and ClientAuth and ClientCAs in its ServerTLS",
+			"check this program's certificate, and the server's tls.server.trustCertPath"},
+		{"check DialTLS and the server's ServerTLS", "check the -Dtls options of this program and of the server"},
+	}))
+}
+
 func apply(text string, rules []rule) string {
 	for _, r := range rules {
 		text = strings.ReplaceAll(text, r.phrase, r.with)

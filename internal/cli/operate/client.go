@@ -46,7 +46,9 @@ type ClientFlags struct {
 	tls, insecure                         bool
 	caFile, certFile, keyFile, serverName string
 
-	// Of mqadmin.
+	// Of the image's scripts.
+	script      string // its name; "" = a command of pocketmq
+	certOrigin  string // the option that set certFile; "" = the flag
 	keyPassword conf.KeyPassword
 	redirect    dropin.Redirect // without its Transport; zero = none
 }
@@ -202,6 +204,34 @@ func (f *ClientFlags) Open(ctx context.Context) (_ *Session, err error) {
 	return s, s.Admin.Start(context.WithoutCancel(ctx))
 }
 
+// readJavaOptions applies the options that RocketMQ's clients read. Flags override them.
+func (f *ClientFlags) readJavaOptions(launch *conf.Launch) (err error) {
+	tool := launch.Tool()
+	for _, text := range tool.Notes {
+		fmt.Fprintf(f.Env.Err, "pocketmq %s: %s\n", f.script, format.Plain(text))
+	}
+	if (tool.CertFile == "") != (tool.KeyFile == "") {
+		return errors.New("tls.client.certPath and tls.client.keyPath require each other")
+	}
+	verifies := f.tls || f.caFile != "" || f.serverName != ""
+	if tool.DialsTLS && !verifies {
+		f.insecure = true
+	}
+	if f.certFile+f.keyFile == "" {
+		f.certOrigin = "tls.client.certPath"
+		f.certFile = tool.CertFile
+		f.keyFile = tool.KeyFile
+		f.keyPassword = tool.KeyPassword
+	}
+	if f.NameServers == nil && tool.NameServers != "" {
+		f.NameServers, err = format.ParseNameServers(tool.NameServers)
+		if err != nil {
+			return fmt.Errorf("-Drocketmq.namesrv.addr: %w", err)
+		}
+	}
+	return nil
+}
+
 // tlsConfig returns nil for plain connections.
 func (f *ClientFlags) tlsConfig() (cfg *tls.Config, err error) {
 	switch {
@@ -221,7 +251,7 @@ func (f *ClientFlags) tlsConfig() (cfg *tls.Config, err error) {
 	if f.certFile != "" {
 		cert, err := conf.LoadKeyPair(format.ExpandHome(f.certFile), format.ExpandHome(f.keyFile), f.keyPassword)
 		if err != nil {
-			return nil, fmt.Errorf("--tls-cert %s: %w", f.certFile, err)
+			return nil, fmt.Errorf("%s %s: %w", cmp.Or(f.certOrigin, "--tls-cert"), f.certFile, err)
 		}
 		cfg.Certificates = []tls.Certificate{cert}
 	}
@@ -253,6 +283,8 @@ func (s *Session) Explain(err error) error {
 		return fmt.Errorf("%w: see pocketmq group list", err)
 	case errors.Is(err, pocketmq.ErrIllegalName), errors.Is(err, pocketmq.ErrInvalidConfig) && !errors.Is(err, pocketmq.ErrUnreachable):
 		return command.UsageError{Err: err}
+	case errors.Is(err, neterr.ErrNoNameServer) && s.script != "":
+		return fmt.Errorf("%w; check -n or NAMESRV_ADDR, and -Dtls.enable in JAVA_OPT", err)
 	case errors.Is(err, neterr.ErrNoNameServer):
 		return fmt.Errorf("%w; %s", err, s.sided("check -n or NAMESRV_ADDR, and --tls if the server enforces it"))
 	}
@@ -261,7 +293,11 @@ func (s *Session) Explain(err error) error {
 
 // textOf returns the text of err, with flags and commands in place of Go names.
 func (s *Session) textOf(err error) string {
-	return advice.WithFlags(err.Error(), "--"+s.flagName("cluster"))
+	text := advice.WithFlags(err.Error(), "--"+s.flagName("cluster"))
+	if s.script != "" {
+		return advice.WithJavaOptions(text)
+	}
+	return text
 }
 
 // Show prints v with --json, and otherwise the tables.

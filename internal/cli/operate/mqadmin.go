@@ -31,7 +31,7 @@ type mqadmin struct {
 
 // MQAdminCommand returns the commands of RocketMQ's mqadmin that test fixtures use.
 func MQAdminCommand(env *command.Env) *cobra.Command {
-	m := &mqadmin{ClientFlags: ClientFlags{Env: env}}
+	m := &mqadmin{ClientFlags: ClientFlags{Env: env, script: "mqadmin"}}
 	cmd := command.Parent("mqadmin", "set up a cluster as Apache RocketMQ's image does",
 		m.updateTopic(), m.deleteTopic(), m.topicList(), m.topicRoute(), m.topicStatus(), m.sendMessage(), m.queryMsgByID(),
 		m.updateSubGroup(), m.deleteSubGroup(), m.consumerProgress(),
@@ -130,21 +130,8 @@ func (m *mqadmin) run(ctx context.Context, act func(context.Context, *Session) e
 // readEnvironment applies the options and the file that RocketMQ's mqadmin reads.
 func (m *mqadmin) readEnvironment() (err error) {
 	launch := conf.NewLaunch(m.Env.Vars)
-	tool := launch.Tool()
-	for _, text := range tool.Notes {
-		fmt.Fprintf(m.Env.Err, "pocketmq mqadmin: %s\n", format.Plain(text))
-	}
-	if (tool.CertFile == "") != (tool.KeyFile == "") {
-		return errors.New("tls.client.certPath and tls.client.keyPath require each other")
-	}
-	m.insecure = tool.DialsTLS
-	m.certFile, m.keyFile = tool.CertFile, tool.KeyFile
-	m.keyPassword = tool.KeyPassword
-	if m.NameServers == nil && tool.NameServers != "" {
-		m.NameServers, err = format.ParseNameServers(tool.NameServers)
-		if err != nil {
-			return fmt.Errorf("-Drocketmq.namesrv.addr: %w", err)
-		}
+	if err := m.readJavaOptions(launch); err != nil {
+		return err
 	}
 	if m.Env.Vars["POCKETMQ_ACCESS_KEY"] == "" {
 		m.accessKey, m.secretKey, err = launch.ToolCredentials()

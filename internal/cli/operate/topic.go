@@ -60,8 +60,11 @@ func permFlag(perm *pocketmq.Perm) func(string) error {
 			text = map[string]string{"2": "w", "4": "r", "6": "rw"}[strings.TrimSpace(text)]
 		}
 		i, err := format.OneOf(text, "rw", "r", "w")
+		if err != nil {
+			return errors.New("want rw, r or w, or RocketMQ's 6, 4 or 2")
+		}
 		*perm = []pocketmq.Perm{pocketmq.PermRead | pocketmq.PermWrite, pocketmq.PermRead, pocketmq.PermWrite}[i]
-		return err
+		return nil
 	}
 }
 

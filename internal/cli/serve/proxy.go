@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
@@ -72,7 +73,7 @@ func runProxy(ctx context.Context, env *command.Env, launch *conf.Launch, proxy 
 		note("%s", text)
 	}
 	cfg := grpcproxy.Config{
-		Logger: slog.New(slog.NewTextHandler(env.Err, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: withoutGo})),
+		Logger: newLogger(env.Err, slog.LevelWarn, advice.WithJavaOptions),
 		Remote: &grpcproxy.Remote{NameServers: addrs, Transport: pocketmq.TCP(""), Strict: strict != nil && *strict},
 	}
 	grpc, err := startGRPC(ctx, &proxy.GRPC, nil, cfg, netip.Addr{})

@@ -96,6 +96,7 @@ func withoutFlags(text string) string {
 		"-tls-cert and -tls-key (tls.server.certPath, tls.server.keyPath)", "tls.server.certPath and tls.server.keyPath",
 		"-tls-ca (tls.server.trustCertPath) requires -tls-cert and -tls enforcing", "tls.server.trustCertPath requires tls.server.certPath",
 		"-tls-client-auth (tls.server.need.client.auth) requires -tls-ca", "tls.server.need.client.auth requires tls.server.trustCertPath",
+		"start one at its namesrvAddr", "start one at its namesrvAddr, or make -Dtls.enable fit that server's tls.server.mode",
 		"mqadmin wipeWritePerm", "mqadmin updateBrokerConfig after the start",
 		"choose a writable directory", "choose a writable directory, or run the container as the user that owns it").Replace(text)
 }
@@ -155,6 +156,6 @@ func writeBootLog(home, name, lines string, note func(format string, args ...any
 		err = os.WriteFile(filepath.Join(dir, name), []byte(lines), 0o644)
 	}
 	if err != nil { // the server works without it
-		note("%s is not written: %v", name, err)
+		note("%s is not written: %v; let user %d write there, or run the container as the user that owns %s", name, err, os.Geteuid(), logs)
 	}
 }

@@ -147,7 +147,11 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(fo
 	}
 	level := new(slog.LevelVar)
 	level.Set(f.Log)
-	log := slog.New(slog.NewTextHandler(env.Err, &slog.HandlerOptions{Level: level, ReplaceAttr: withoutGo}))
+	reword := advice.WithoutGo
+	if f.IsScript() {
+		reword = advice.WithJavaOptions
+	}
+	log := newLogger(env.Err, level, reword)
 	var events console.Events
 	if f.HTTP.Addr.IsValid() {
 		s.OnEvent = events.Record
@@ -369,10 +373,13 @@ func dirOrigin(s *conf.Settings, err error) string {
 	return ""
 }
 
-// withoutGo rewrites the Go names in a log record's message, error and reason.
-func withoutGo(_ []string, a slog.Attr) slog.Attr {
-	if a.Key == slog.MessageKey || a.Key == "err" || a.Key == "reason" {
-		return slog.String(a.Key, advice.WithoutGo(a.Value.String()))
+// newLogger returns a logger that rewords the Go names in a record's message, error and reason.
+func newLogger(w io.Writer, level slog.Leveler, reword func(string) string) *slog.Logger {
+	replace := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.MessageKey || a.Key == "err" || a.Key == "reason" {
+			return slog.String(a.Key, reword(a.Value.String()))
+		}
+		return a
 	}
-	return a
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: replace}))
 }
