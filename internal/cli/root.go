@@ -27,7 +27,7 @@ func Root(env *command.Env) *cobra.Command {
 		operate.TopicCommand(env), operate.GroupCommand(env), operate.SubscriptionCommand(env), operate.BrokerCommand(env), operate.AccountCommand(env),
 		operate.SendCommand(env), operate.ConsumeCommand(env), operate.QueryCommand(env),
 		transfer.MigrateCommand(env), transfer.ExportCommand(env), transfer.ImportCommand(env),
-		serve.NameServerScript(env), serve.BrokerScript(env), serve.ProxyScript(env), operate.MQAdminCommand(env))
+		serve.NameServerScript(env), serve.BrokerScript(env), serve.ProxyScript(env), operate.MQAdminCommand(env), operate.QuickStartCommand(env))
 	root.Long = "Flags take one dash or two: -dir and --dir are the same."
 	root.Example = `  pocketmq serve
   pocketmq demo

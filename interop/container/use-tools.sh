@@ -16,8 +16,8 @@ expect 'brokerName += +broker-b' sh mqadmin getBrokerConfig -b localhost:10911
 expect brokerVersionDesc sh mqadmin brokerStatus -n localhost:9876 -b localhost:10911
 expect success sh mqadmin updateTopic -c DefaultCluster -t TopicTest -a +cleanup.policy=DELETE
 expect SEND_OK sh mqadmin sendMessage -t TopicTest -p hello
-expect sendStatus=SEND_OK sh tools.sh org.apache.rocketmq.example.quickstart.Producer
-expect 'Receive New Messages: .*Hello RocketMQ' sh tools.sh org.apache.rocketmq.example.quickstart.Consumer --count 1001
+JAVA_OPT=-Drocketmq.namesrv.addr=$NAMESRV_ADDR NAMESRV_ADDR=127.0.0.1:1 expect sendStatus=SEND_OK sh tools.sh org.apache.rocketmq.example.quickstart.Producer
+expect 'Receive New Messages: .*Hello RocketMQ' busybox sh tools.sh org.apache.rocketmq.example.quickstart.Consumer --count 1001
 expect 'broker-b +7 +0 +12[56] ' sh mqadmin topicStatus -t TopicTest
 sent=$(sh mqadmin sendMessage -t Other -p wanted | awk '/SEND_OK/ { print $4 }')
 expect 'Message Body: +wanted' sh mqadmin queryMsgById -i "$sent"

@@ -1,19 +1,18 @@
-#!/bin/bash
+#!/bin/sh
 # Apache RocketMQ's script of this name runs a Java class. These are the classes that fixtures name.
-set -euo pipefail
+set -eu
 class=${1:-}
+[ $# -eq 0 ] || shift
 case $class in
 org.apache.rocketmq.tools.command.MQAdminStartup)
-	exec pocketmq mqadmin "${@:2}"
+	exec pocketmq mqadmin "$@"
 	;;
 org.apache.rocketmq.example.quickstart.Producer)
-	seq 0 999 | sed 's/^/Hello RocketMQ /' | pocketmq send TopicTest --tag TagA "${@:2}" | sed 's/.*/SendResult [sendStatus=SEND_OK, &]/'
+	exec pocketmq tools send TopicTest --tag TagA "$@"
 	;;
 org.apache.rocketmq.example.quickstart.Consumer)
 	echo 'Consumer Started.'
-	pocketmq consume TopicTest --group please_rename_unique_group_name_4 --follow "${@:2}" | while read -r line; do
-		echo "Receive New Messages: $line"
-	done
+	exec pocketmq tools consume TopicTest --group please_rename_unique_group_name_4 --follow "$@"
 	;;
 *)
 	echo "tools.sh: there is no JVM to run '$class': use quickstart's Producer or Consumer, mqadmin, or see pocketmq help" >&2

@@ -49,8 +49,10 @@ type consumeFlags struct {
 	group        string
 }
 
-func ConsumeCommand(env *command.Env) *cobra.Command {
-	f, c := &ClientFlags{Env: env}, &consumeFlags{count: math.MaxInt, from: pocketmq.FromFirstOffset}
+func ConsumeCommand(env *command.Env) *cobra.Command { return consumeCommand(&ClientFlags{Env: env}) }
+
+func consumeCommand(f *ClientFlags) *cobra.Command {
+	c := &consumeFlags{count: math.MaxInt, from: pocketmq.FromFirstOffset}
 	cmd := &cobra.Command{
 		Use: "consume TOPIC", Short: "print the messages of a topic", Long: consumeHelp, Args: command.WantArgs("topic"),
 		Example: `  pocketmq consume orders

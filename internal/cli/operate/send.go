@@ -40,8 +40,9 @@ type SentView struct {
 	OffsetID string `json:"offsetId"`
 }
 
-func SendCommand(env *command.Env) *cobra.Command {
-	f := &ClientFlags{Env: env}
+func SendCommand(env *command.Env) *cobra.Command { return sendCommand(&ClientFlags{Env: env}) }
+
+func sendCommand(f *ClientFlags) *cobra.Command {
 	var m pocketmq.Message
 	var file string
 	cmd := &cobra.Command{
@@ -106,7 +107,7 @@ func SendCommand(env *command.Env) *cobra.Command {
 		case s.cluster != "":
 			return command.Usagef("--cluster does not apply: a producer uses all brokers of the topic")
 		}
-		return send(ctx, s, m, bodies(ctx, env, file, args[1:]))
+		return send(ctx, s, m, bodies(ctx, f.Env, file, args[1:]))
 	}, (*Session).TopicNames))
 }
 
