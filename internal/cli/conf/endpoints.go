@@ -2,6 +2,7 @@ package conf
 
 import (
 	"cmp"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -16,10 +17,11 @@ import (
 
 // GRPCFlags configure the gRPC endpoint of serve and demo.
 type GRPCFlags struct {
-	Addr       netip.AddrPort // invalid = no endpoint
-	SecondAddr netip.AddrPort // of a script: the other port of RocketMQ's proxy
-	Strict     bool
-	JumpHash   bool
+	Addr        netip.AddrPort   // invalid = no endpoint
+	SecondAddr  netip.AddrPort   // of a script: the other port of RocketMQ's proxy
+	Certificate *tls.Certificate // of a script: it replaces the servers'; nil = none
+	Strict      bool
+	JumpHash    bool
 }
 
 func (g *GRPCFlags) Define(cmd *cobra.Command, usage string) {

@@ -31,6 +31,9 @@ type Proxy struct {
 	Local       bool   // it runs a broker
 	BrokerFile  string // of that broker; "" = the default
 	Notes       []string
+
+	ownCertificate                 bool // tlsTestModeEnable is false
+	certFile, keyFile, keyPassword string
 }
 
 func defaultProxy() Proxy {
@@ -53,7 +56,14 @@ func (l *Launch) ReadProxy(file string) (Proxy, error) {
 	if err != nil {
 		return Proxy{}, err
 	}
-	return ParseProxy(path, data)
+	p, err := ParseProxy(path, data)
+	if err != nil {
+		return Proxy{}, err
+	}
+	if err := p.loadCertificate(filepath.Join(root, "conf", "tls")); err != nil { // earlier releases start with such a file
+		p.Notes = append(p.Notes, fmt.Sprintf("%s: ignoring tlsCertPath and tlsKeyPath: %v", path, truncate.Error(err)))
+	}
+	return p, nil
 }
 
 // ParseProxy accepts what RocketMQ's JSON library does: comments, trailing commas, single quotes,
@@ -95,6 +105,24 @@ func (p *Proxy) SetMode(text string) error {
 	return err
 }
 
+// loadCertificate sets the certificate of the gRPC ports. dir has the default files.
+func (p *Proxy) loadCertificate(dir string) error {
+	if !p.ownCertificate {
+		if p.certFile+p.keyFile+p.keyPassword != "" {
+			return errors.New("set tlsTestModeEnable to false")
+		}
+		return nil
+	}
+	certFile := cmp.Or(p.certFile, filepath.Join(dir, "rocketmq.crt"))
+	keyFile := cmp.Or(p.keyFile, filepath.Join(dir, "rocketmq.key"))
+	cert, err := LoadKeyPair(certFile, keyFile, KeyPassword{Key: "tlsKeyPassword", Text: p.keyPassword})
+	if err != nil {
+		return err
+	}
+	p.GRPC.Certificate = &cert
+	return nil
+}
+
 func (p *Proxy) keys() []Key {
 	portKey := func(name string, addr *netip.AddrPort) Key {
 		return Key{Name: name, set: func(text string) error {
@@ -107,6 +135,13 @@ func (p *Proxy) keys() []Key {
 		portKey("grpcServerPort", &p.GRPC.Addr),
 		portKey("remotingListenPort", &p.GRPC.SecondAddr),
 		pathKey("brokerConfigPath", &p.BrokerFile),
+		negatedKey("tlsTestModeEnable", &p.ownCertificate),
+		pathKey("tlsCertPath", &p.certFile),
+		pathKey("tlsKeyPath", &p.keyFile),
+		{Name: "tlsKeyPassword", set: func(text string) error {
+			p.keyPassword = text
+			return nil
+		}},
 		{Name: "proxyMode", set: p.SetMode},
 		{Name: "namesrvAddr", set: func(text string) error {
 			p.NameServers = text
@@ -121,6 +156,8 @@ func setFromJSON(key Key, value any) error {
 	switch value := value.(type) {
 	case nil:
 		return nil
+	case bool:
+		return key.set(strconv.FormatBool(value))
 	case float64:
 		return key.set(strconv.FormatFloat(value, 'f', -1, 64))
 	case string:
@@ -129,5 +166,5 @@ func setFromJSON(key Key, value any) error {
 		}
 		return key.set(strings.TrimSpace(value))
 	}
-	return errors.New("want a string or a number")
+	return errors.New("want a string, a number, true or false")
 }

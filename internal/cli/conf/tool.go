@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,16 +26,7 @@ type Tool struct {
 func (l *Launch) Tool() Tool {
 	t := Tool{NameServers: l.property(nameServersProperty), DialsTLS: l.dialsTLS()}
 	if t.DialsTLS {
-		if err := l.readTLSFile(); err != nil {
-			t.Notes = append(t.Notes, "ignoring "+err.Error())
-		}
-		l.accept("tls.client.authServer", "false")
-	}
-	if t.DialsTLS && strings.EqualFold(l.property(tlsTestMode), "false") {
-		const passwordKey = "tls.client.keyPassword"
-		t.CertFile = l.property("tls.client.certPath")
-		t.KeyFile = l.property("tls.client.keyPath")
-		t.KeyPassword = KeyPassword{Key: passwordKey, Text: l.property(passwordKey)}
+		l.readClientTLS(&t)
 	}
 	prefixes := []string{"tls.client.", "rocketmq.client.", "rocketmq.namesrv.", "com.rocketmq.remoting."}
 	ofClients := func(key string) bool {
@@ -42,6 +34,40 @@ func (l *Launch) Tool() Tool {
 	}
 	t.Notes = append(t.Notes, l.unreadOptions(ofClients)...)
 	return t
+}
+
+// ProxyDialTLS returns how mqproxy connects to the servers; nil = without TLS. A file that it cannot
+// read causes only a warning, because earlier releases start with it.
+func (l *Launch) ProxyDialTLS() (cfg *tls.Config, notes []string) {
+	t := Tool{DialsTLS: l.dialsTLS()}
+	l.readClientTLS(&t)
+	if !t.DialsTLS {
+		return nil, t.Notes
+	}
+	cfg = &tls.Config{InsecureSkipVerify: true} // RocketMQ's default
+	if t.CertFile+t.KeyFile == "" {
+		return cfg, t.Notes
+	}
+	cert, err := LoadKeyPair(t.CertFile, t.KeyFile, t.KeyPassword)
+	if err != nil {
+		return cfg, append(t.Notes, "ignoring tls.client.certPath and tls.client.keyPath: "+err.Error())
+	}
+	cfg.Certificates = []tls.Certificate{cert}
+	return cfg, t.Notes
+}
+
+// readClientTLS reads the file for TLS, and the options of a client's certificate.
+func (l *Launch) readClientTLS(t *Tool) {
+	if err := l.readTLSFile(); err != nil {
+		t.Notes = append(t.Notes, "ignoring "+err.Error())
+	}
+	l.accept("tls.client.authServer", "false")
+	if t.DialsTLS && strings.EqualFold(l.property(tlsTestMode), "false") {
+		const passwordKey = "tls.client.keyPassword"
+		t.CertFile = l.property("tls.client.certPath")
+		t.KeyFile = l.property("tls.client.keyPath")
+		t.KeyPassword = KeyPassword{Key: passwordKey, Text: l.property(passwordKey)}
+	}
 }
 
 // ToolCredentials returns the account in the file that RocketMQ's mqadmin reads. It is zero without one.

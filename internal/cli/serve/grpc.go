@@ -3,6 +3,7 @@ package serve
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -30,6 +31,10 @@ func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg 
 		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.Addr, err)
 	}
 	cfg.Listener, cfg.Strict, cfg.JumpHash = listener, g.Strict, g.JumpHash
+	if g.Certificate != nil {
+		cfg.ServerTLS = cmp.Or(cfg.ServerTLS.Clone(), new(tls.Config))
+		cfg.ServerTLS.Certificates = []tls.Certificate{*g.Certificate}
+	}
 	server, err := grpcproxy.Start(context.WithoutCancel(ctx), c, cfg)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("-grpc %v: %w", g.Addr, err), listener.Close())

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -28,8 +29,8 @@ func ProxyScript(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "mqproxy", Short: "serve gRPC as Apache RocketMQ's image does", Example: "  pocketmq mqproxy -h", Args: command.WantArgs(),
 		Long: "Stands in for Apache RocketMQ's script of this name in the container image. It\n" +
-			"serves gRPC on all interfaces, for brokers without access control or enforced\n" +
-			"TLS. Other brokers need mqbroker --enable-proxy.",
+			"serves gRPC on all interfaces, for brokers without access control.\n" +
+			"Other brokers need mqbroker --enable-proxy.",
 		Annotations: map[string]string{command.ExitCodes: scriptExitCodes},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			launch := conf.NewLaunch(env.Vars)
@@ -69,12 +70,14 @@ func runProxy(ctx context.Context, env *command.Env, launch *conf.Launch, proxy 
 		return command.UsageError{Err: err}
 	}
 	home, note := launch.Home(), noteTo(env, "mqproxy")
-	for _, text := range append(proxy.Notes, launch.Ignored("runserver.sh")...) {
+	dialTLS, tlsNotes := launch.ProxyDialTLS()
+	transport := pocketmq.TCPWith(pocketmq.TCPConfig{DialTLS: dialTLS})
+	for _, text := range slices.Concat(proxy.Notes, tlsNotes, launch.Ignored("runserver.sh")) {
 		note("%s", text)
 	}
 	cfg := grpcproxy.Config{
 		Logger: newLogger(env.Err, slog.LevelWarn, advice.WithJavaOptions),
-		Remote: &grpcproxy.Remote{NameServers: addrs, Transport: pocketmq.TCP(""), Strict: strict != nil && *strict},
+		Remote: &grpcproxy.Remote{NameServers: addrs, Transport: transport, Strict: strict != nil && *strict},
 	}
 	grpc, err := startGRPC(ctx, &proxy.GRPC, nil, cfg, netip.Addr{})
 	if err != nil {
@@ -83,6 +86,9 @@ func runProxy(ctx context.Context, env *command.Env, launch *conf.Launch, proxy 
 	grpc.addSecondPort(ctx, proxy.GRPC, nil, cfg, note)
 	writeBootLog(home, proxyLog, grpc.bootLine(), note)
 	_, err = fmt.Fprint(env.Out, grpc.bootLine())
+	if err == nil {
+		err = checkServers(ctx, cfg.Remote, note)
+	}
 	if err == nil {
 		<-ctx.Done()
 	}
