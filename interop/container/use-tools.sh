@@ -25,4 +25,6 @@ group=please_rename_unique_group_name_4
 expect 'Consume Diff Total: 0' sh mqadmin consumerProgress -g $group
 expect "DefaultCluster +TopicTest +$group" sh mqadmin topicList -c
 expect success sh mqadmin deleteSubGroup -c DefaultCluster -g $group --removeOffset true
+# The producer reads no input, so it does not prompt.
+[ "$(sh tools.sh org.apache.rocketmq.example.quickstart.Producer </dev/null 2>&1 | grep -vc SEND_OK)" = 0 ]
 expect 'startup successfully' cat ~/logs/rocketmqlogs/proxy.log

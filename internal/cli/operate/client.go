@@ -213,8 +213,7 @@ func (f *ClientFlags) readJavaOptions(launch *conf.Launch) (err error) {
 	if (tool.CertFile == "") != (tool.KeyFile == "") {
 		return errors.New("tls.client.certPath and tls.client.keyPath require each other")
 	}
-	verifies := f.tls || f.caFile != "" || f.serverName != ""
-	if tool.DialsTLS && !verifies {
+	if tool.DialsTLS && !f.verifiesServers() {
 		f.insecure = true
 	}
 	if f.certFile+f.keyFile == "" {
@@ -231,6 +230,9 @@ func (f *ClientFlags) readJavaOptions(launch *conf.Launch) (err error) {
 	}
 	return nil
 }
+
+// verifiesServers reports whether flags ask for TLS with verified certificates.
+func (f *ClientFlags) verifiesServers() bool { return f.tls || f.caFile != "" || f.serverName != "" }
 
 // tlsConfig returns nil for plain connections.
 func (f *ClientFlags) tlsConfig() (cfg *tls.Config, err error) {
@@ -294,7 +296,7 @@ func (s *Session) Explain(err error) error {
 // textOf returns the text of err, with flags and commands in place of Go names.
 func (s *Session) textOf(err error) string {
 	text := advice.WithFlags(err.Error(), "--"+s.flagName("cluster"))
-	if s.script != "" {
+	if s.script != "" && !s.verifiesServers() {
 		return advice.WithJavaOptions(text)
 	}
 	return text

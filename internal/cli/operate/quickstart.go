@@ -34,6 +34,7 @@ func quickStart(env command.Env, newCommand func(*ClientFlags) *cobra.Command, l
 	cmd.Example = "  pocketmq tools " + cmd.Name() + " -h"
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		env.In = quickStartBodies()
+		env.Terminal = false
 		if err := f.readJavaOptions(conf.NewLaunch(env.Vars)); err != nil {
 			return command.UsageError{Err: err}
 		}

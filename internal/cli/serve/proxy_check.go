@@ -36,8 +36,8 @@ func checkServers(ctx context.Context, remote *grpcproxy.Remote, note func(forma
 		groups, listErr := admin.Brokers(ctx)
 		err := errors.Join(listErr, queryMasters(ctx, admin, groups))
 		switch {
-		case errors.Is(err, pocketmq.ErrAccessDenied):
-			warn(err, "mqproxy does not support access control: use mqbroker --enable-proxy")
+		case errors.Is(err, pocketmq.ErrAccessDenied): // its text advises an account, which mqproxy cannot take
+			note("a server has access control, which mqproxy does not support: use mqbroker --enable-proxy")
 			return nil
 		case listErr != nil:
 			warn(err, "requests fail until a name server responds: check -n or NAMESRV_ADDR")
