@@ -14,6 +14,12 @@ import (
 	"github.com/pocketmq/pocketmq/rebalance"
 )
 
+// The rules of the exercise. Breaking the third is fatal.
+const (
+	oneOwner rule = iota + 1
+	evenShare
+)
+
 func allocateExercise(s Solutions) exercise {
 	e := exercise{
 		name:  "allocate",
@@ -30,12 +36,13 @@ func allocateExercise(s Solutions) exercise {
 		java:   "AllocateMessageQueueStrategy, AllocateMessageQueueAveragely, AllocateMessageQueueConsistentHash, RebalanceImpl",
 		unit:   i18n.T("queues that move at each change"),
 		target: 7.5,
+		fixed:  1,
 		draw:   func(results []result, _ i18n.Catalog) *walk.Chart { return results[0].chart },
 		yours:  func(r *run) error { return playAllocate(r, s.Allocate) },
 	}
 	for _, s := range []rebalance.Strategy{rebalance.Averagely, rebalance.AveragelyByCircle, rebalance.ConsistentHash(rebalance.DefaultVirtualNodes),
 		rebalance.Sticky} {
-		e.builtIn = append(e.builtIn, entry{s.Name(), func(r *run) error {
+		e.builtIn = append(e.builtIn, entry{name: s.Name(), play: func(r *run) error {
 			return playAllocate(r, func(self string, queues []pocketmq.MessageQueue, members []string) []pocketmq.MessageQueue {
 				own, _ := s.Allocate(group, self, queues, members) // the arguments are valid
 				return own
@@ -88,12 +95,15 @@ func (a *allocation) Allocate(_, self string, queues []pocketmq.MessageQueue, me
 
 func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []string) []pocketmq.MessageQueue) error {
 	const perBroker, changes, fewest, most = 12, 10, 4, 8
+	a := &allocation{run: r, allocate: allocate, turn: make(chan struct{}, 1), results: make(map[string][]pocketmq.MessageQueue)}
+	if r.fixed != seeded {
+		return a.everySize(perBroker)
+	}
 	c, err := r.cluster(perBroker, pocketmq.Timings{}, "broker-a", "broker-b")
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	a := &allocation{run: r, allocate: allocate, turn: make(chan struct{}, 1), results: make(map[string][]pocketmq.MessageQueue)}
 	members, waiting, chart := make(map[string]*pocketmq.Consumer), r.names()[:10], walk.Owners{Clock: r.clock}
 	join := func() (name string, err error) {
 		name, waiting = waiting[0], waiting[1:]
@@ -109,7 +119,7 @@ func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []strin
 		}
 	}
 	r.sleep(5 * time.Second)
-	before, waste := a.owners("start", members), 0
+	before, waste := a.owners("start", assignments(members)), 0
 	for i := 0; i < changes && err == nil && r.ctx.Err() == nil; i++ {
 		subject, names := fmt.Sprint(i), slices.Sorted(maps.Keys(members))
 		name := names[r.rand.IntN(len(names))]
@@ -127,7 +137,7 @@ func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []strin
 		if err != nil || !r.sleep(5*time.Second) {
 			break
 		}
-		after, moved, needless := a.owners(subject, members), 0, 0
+		after, moved, needless := a.owners(subject, assignments(members)), 0, 0
 		for _, q := range slices.SortedFunc(maps.Keys(after), pocketmq.MessageQueue.Compare) {
 			if after[q] == before[q] {
 				continue
@@ -159,28 +169,62 @@ func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []strin
 	return err
 }
 
+// everySize checks the rules from one member up to more members than queues.
+func (a *allocation) everySize(perBroker int) error {
+	var queues []pocketmq.MessageQueue
+	for _, broker := range []string{"broker-a", "broker-b"} {
+		for id := range perBroker {
+			queues = append(queues, pocketmq.MessageQueue{Topic: topic, BrokerName: broker, QueueID: id})
+		}
+	}
+	var members []string
+	for len(members) <= len(queues) {
+		members = append(members, fmt.Sprintf("127.0.0.1@m%02d", len(members)+1))
+		shares := make(map[string][]pocketmq.MessageQueue)
+		for _, self := range members {
+			own, err := a.Allocate(group, self, queues, members)
+			if err != nil {
+				return err
+			}
+			shares[walk.NameOf(self)] = own
+		}
+		a.owners(fmt.Sprint(len(members)), shares)
+	}
+	a.repeat()
+	return nil
+}
+
+// assignments returns the queues of each member, without those for retries.
+func assignments(members map[string]*pocketmq.Consumer) map[string][]pocketmq.MessageQueue {
+	shares := make(map[string][]pocketmq.MessageQueue)
+	for name, member := range members {
+		shares[name] = slices.DeleteFunc(member.Assignment(), func(q pocketmq.MessageQueue) bool { return q.Topic != topic })
+	}
+	return shares
+}
+
 // owners returns the owner of each queue, and checks the rules.
-func (a *allocation) owners(subject string, members map[string]*pocketmq.Consumer) map[pocketmq.MessageQueue]string {
+func (a *allocation) owners(subject string, shares map[string][]pocketmq.MessageQueue) map[pocketmq.MessageQueue]string {
 	queues, _ := a.seen()
-	names, held := slices.Sorted(maps.Keys(members)), make(map[pocketmq.MessageQueue][]string)
+	names, held := slices.Sorted(maps.Keys(shares)), make(map[pocketmq.MessageQueue][]string)
 	a.tell(subject, i18n.T("The members are now %s.", i18n.List(names)))
 	for _, name := range names {
-		own := slices.DeleteFunc(members[name].Assignment(), func(q pocketmq.MessageQueue) bool { return q.Topic != topic })
+		own := shares[name]
 		for _, q := range own {
 			held[q] = append(held[q], name)
 		}
 		if even := (len(queues) + len(names) - 1) / len(names); len(own) > even {
-			a.fail(subject, i18n.T("%s has %d queues, but an even share is at most %d.", name, len(own), even))
+			a.fail(evenShare, subject, i18n.T("%s has %d queues, but an even share is at most %d.", name, len(own), even))
 		}
 	}
 	owners := make(map[pocketmq.MessageQueue]string)
 	for _, q := range queues {
 		switch owners[q] = strings.Join(held[q], "+"); len(held[q]) {
 		case 0:
-			a.fail(subject, i18n.T("No member reads %s, so its messages wait forever.", queueName(q)))
+			a.fail(oneOwner, subject, i18n.T("No member reads %s, so its messages wait forever.", queueName(q)))
 		case 1:
 		default:
-			a.fail(subject, i18n.T("%s all read %s, so each of them gets its messages.", i18n.List(held[q]), queueName(q)))
+			a.fail(oneOwner, subject, i18n.T("%s all read %s, so each of them gets its messages.", i18n.List(held[q]), queueName(q)))
 		}
 	}
 	return owners
@@ -195,6 +239,7 @@ func (a *allocation) seen() ([]pocketmq.MessageQueue, [][]string) {
 // repeat makes the earlier calls again, backwards, which exposes a solution that remembers its last result.
 func (a *allocation) repeat() {
 	queues, lists := a.seen()
+	lists = slices.CompactFunc(slices.Clone(lists), slices.Equal)
 	for _, members := range slices.Backward(lists) {
 		for _, self := range members {
 			_, _ = a.Allocate(group, self, queues, members) // it records its own findings

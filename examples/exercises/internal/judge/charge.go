@@ -12,6 +12,12 @@ import (
 	"github.com/pocketmq/pocketmq/internal/i18n"
 )
 
+// The rules of the exercise.
+const (
+	paidOnce rule = iota + 1
+	allFinished
+)
+
 func chargeExercise(s Solutions) exercise {
 	return exercise{
 		name:  "charge",
@@ -28,6 +34,7 @@ func chargeExercise(s Solutions) exercise {
 			"Then ask what happens if the process crashes or stalls between any two of your calls."),
 		java:  "MessageListenerConcurrently, ConsumeMessageConcurrentlyService, RemoteBrokerOffsetStore, RebalanceImpl",
 		unit:  i18n.T("orders that are not paid exactly once"),
+		fixed: 1,
 		yours: func(r *run) error { return playCharge(r, s.NewBiller) },
 	}
 }
@@ -50,6 +57,7 @@ type billing struct {
 	processes []*process // the last one has the queue
 	fates     map[string]fate
 	ids       []string // of messages; a story gives their index
+	mostCalls int      // to the database, in one call of the handler
 	err       error
 }
 
@@ -81,43 +89,68 @@ func playCharge(r *run, newBiller func() Biller) (err error) {
 	defer b.cluster.Close()
 	defer b.closing.Wait()
 	shop, err := b.cluster.StartProducer(r.ctx, pocketmq.ProducerConfig{})
-	if err == nil {
+	if err == nil && r.fixed == seeded { // a chance copy can also hide a lost payment
 		err = b.cluster.SetChaos(r.ctx, fmt.Sprint(r.seed, ":duplicate,lost-response"))
 	}
 	if err != nil {
 		return err
 	}
-	fates := []fate{{"resend", 0}, {"resend", 1}, {"resend", 2}}
-	for call := 1; call <= 6; call++ {
-		fates = append(fates, fate{"crash", call}, fate{"error", call}, fate{"rebalance", call})
-	}
-	r.rand.Shuffle(len(fates), func(i, j int) { fates[i], fates[j] = fates[j], fates[i] })
-	if b.start(); len(b.processes) == 0 {
+	b.start()
+	if len(b.processes) == 0 {
 		return b.err
 	}
-	for i, f := range fates {
+	fates := []fate{{"resend", 0}} // without a fault, to count the handler's calls
+	for i := 0; i < len(fates); i++ {
 		order := fmt.Sprint("order-", i+1)
-		b.setFate(order, f)
-		finished, err := b.sell(shop, order, i18n.T("The shop sends %s.", order))
-		if finished && f.kind == "resend" {
-			b.setFate(order, fate{"error", f.call})
-			finished, err = b.sell(shop, order, i18n.T("The shop has not seen the result, and sends %s again as a new message.", order))
+		finished, err := b.playOrder(shop, order, fates[i])
+		if i == 0 {
+			fates = append(fates, b.everyFault()...)
 		}
-		switch paid := b.db.payments(order); {
+		paid := b.db.payments(order)
+		switch {
 		case err != nil || r.ctx.Err() != nil:
 			return err
 		case !finished:
-			r.fail(order, i18n.T("Charge keeps returning an error for %s. The message will become a dead letter.", order))
+			r.fail(allFinished, order, i18n.T("Charge keeps returning an error for %s. The message will become a dead letter.", order))
 			r.update(func(res *result) { res.score += float64(len(fates) - i) })
 			return nil
 		case paid != 1:
-			r.fail(order, i18n.T("%s was paid %d times.", order, paid))
+			r.fail(paidOnce, order, i18n.T("%s was paid %d times.", order, paid))
 			r.update(func(res *result) { res.score++ })
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.err
+}
+
+// everyFault returns each kind of fault at each of the handler's calls, and after its last.
+func (b *billing) everyFault() (fates []fate) {
+	const maxCalls = 16 // keeps the number of a process at two digits
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for call := 1; call <= min(b.mostCalls+1, maxCalls); call++ {
+		fates = append(fates, fate{"crash", call}, fate{"error", call}, fate{"rebalance", call}, fate{"resend", call})
+	}
+	b.rand.Shuffle(len(fates), func(i, j int) { fates[i], fates[j] = fates[j], fates[i] })
+	return fates
+}
+
+// playOrder sends an order, and again if it was paid once. That shows whether its fault has left the payment unrecorded.
+func (b *billing) playOrder(shop *pocketmq.Producer, order string, f fate) (finished bool, err error) {
+	b.setFate(order, f)
+	finished, err = b.sell(shop, order, i18n.T("The shop sends %s.", order))
+	if !finished || b.db.payments(order) != 1 {
+		return finished, err
+	}
+	if f.kind == "resend" {
+		b.setFate(order, fate{"error", f.call})
+	}
+	if b.fixed != seeded {
+		b.start() // a new process knows only what the database has
+		b.sleep(time.Second)
+	}
+	return b.sell(shop, order, i18n.T("The shop has not seen the result, and sends %s again as a new message.", order))
 }
 
 func (b *billing) setFate(order string, f fate) {
@@ -191,7 +224,7 @@ func (b *billing) handle(ctx context.Context, p *process, m *pocketmq.MessageExt
 	b.tell(order, i18n.T("%s gets %s, with message ID no. %d at offset %d.", p.name, order, id, m.QueueOffset))
 	var err error
 	switch {
-	case !b.call(order, "Charge", func() { err = p.biller.Charge(d, m) }):
+	case !b.callWithin(hangAfter, order, "Charge", func() { err = p.biller.Charge(d, m) }):
 		return b.ctx.Err()
 	case d.crashed || d.fate.kind == "crash":
 		if !d.crashed {
@@ -208,10 +241,13 @@ func (b *billing) handle(ctx context.Context, p *process, m *pocketmq.MessageExt
 		b.tell(order, i18n.T("%s returns the error %q.", p.name, err.Error()))
 	case d.calls == 0 && !p.seen[order]:
 		b.tell(order, i18n.T("%s returns nil without a database call. If a package variable has told it to, note that real processes share none.", p.name))
-		b.fail(order, i18n.T("%s skipped %s, of which it could know nothing.", p.name, order))
+		b.fail(paidOnce, order, i18n.T("%s skipped %s, of which it could know nothing.", p.name, order))
 	default:
 		b.tell(order, i18n.T("%s returns nil.", p.name))
 	}
 	p.seen[order] = true
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mostCalls = max(b.mostCalls, d.calls)
 	return err
 }

@@ -13,8 +13,16 @@ import (
 )
 
 const (
-	never        = time.Duration(1<<63 - 1)
-	decideWithin = 8 * time.Minute
+	never         = time.Duration(1<<63 - 1)
+	decideWithin  = 8 * time.Minute
+	longestOutage = 5 * time.Minute
+	slowResponse  = 5 * time.Second
+)
+
+// The rules of the exercise.
+const (
+	followsDatabase rule = iota + 1
+	decidedInTime
 )
 
 func checkExercise(s Solutions) exercise {
@@ -24,26 +32,71 @@ func checkExercise(s Solutions) exercise {
 		goal: i18n.T("A producer prepares a message, stores the order m.Keys[0] in its database, and crashes before it tells the broker the outcome. " +
 			"The broker then calls check at a restarted producer, once a minute, until it returns TransactionCommit or TransactionRollback. " +
 			"TransactionUnknown or an error leaves it open. The database may still commit an order until judge.TransactionTimeout (3 min) after " +
-			"m.BornTime, and may be unavailable for up to 5 min. time.Now returns the cluster's time."),
+			"m.BornTime, and may be unavailable for up to 5 min. Its response may take 5 s. time.Now returns the cluster's time."),
 		rules: []i18n.Text{
 			i18n.T("Consumers get a message if and only if the database commits its order."),
 			i18n.T("Every transaction is decided within 8 min."),
 		},
 		hint: i18n.T("A decision is final, and there is always another check. If the database does not have the order, " +
-			"distinguish \"not yet\" from \"never\". An error is neither."),
+			"distinguish \"not yet\" from \"never\". An error is neither. Time passes during a database call."),
 		java:  "TransactionListener, TransactionalMessageCheckService, TransactionalMessageServiceImpl",
 		unit:  i18n.T("transactions with a wrong or no decision"),
+		fixed: len(hardTransactions()),
 		yours: func(r *run) error { return playCheck(r, s.Check) },
 	}
 }
 
-// transaction is one order. Its times count from born.
+// plan is what happens to one order. The times after begins count from there.
+type plan struct {
+	begins             time.Duration
+	commits            time.Duration
+	downFrom, downTill time.Duration // the database is unavailable
+	latency            time.Duration // of the response that the commit overtakes
+}
+
+// hardTransactions returns the plans of each fixed scenario. Brokers check at whole minutes.
+func hardTransactions() [][]plan {
+	const moment = 100 * time.Millisecond
+	const lateOutage = decideWithin - time.Minute - longestOutage // leaves one check
+	return [][]plan{
+		{
+			{begins: moment, commits: TransactionTimeout - moment/2}, // just after a check
+			{begins: time.Second, commits: 0, downTill: longestOutage},
+			{begins: 2 * time.Second, commits: never, downTill: longestOutage},
+			{begins: 3 * time.Second, commits: lateOutage - moment, downFrom: lateOutage, downTill: lateOutage + longestOutage},
+			{begins: time.Minute - moment, commits: never}, // has the earliest last check
+		},
+		// Alone, because its check would delay the others.
+		{{begins: moment, commits: TransactionTimeout - moment/2, latency: slowResponse}},
+	}
+}
+
+// transactions returns the plans of a run, in the order of their beginnings.
+func transactions(r *run) (plans []plan) {
+	if r.fixed != seeded {
+		return hardTransactions()[r.fixed-1]
+	}
+	for _, commits := range []time.Duration{0, r.between(70*time.Second, 170*time.Second), never} {
+		for _, outage := range []time.Duration{0, 0, r.between(250*time.Second, longestOutage)} {
+			plans = append(plans, plan{commits: commits, downTill: outage})
+		}
+	}
+	r.rand.Shuffle(len(plans), func(i, j int) { plans[i], plans[j] = plans[j], plans[i] })
+	plans = slices.Insert(plans, 0, plan{begins: 2 * time.Second, commits: TransactionTimeout - time.Second})
+	for i := 1; i < len(plans); i++ {
+		plans[i].begins = plans[i-1].begins + r.between(time.Second, 9*time.Second)
+	}
+	return plans
+}
+
+// transaction is one order.
 type transaction struct {
 	*run
-	order            string
-	born             time.Time
-	commits, outage  time.Duration // when the database commits it, and until when that is unavailable
-	mu               sync.Mutex    // guards the fields below
+	order string
+	born  time.Time
+	plan
+
+	mu               sync.Mutex // guards the fields below
 	decided, arrived bool
 }
 
@@ -51,12 +104,20 @@ func (t *transaction) Committed(order string) (bool, error) {
 	if order != t.order {
 		t.abort(t.order, i18n.T("Your check called Committed(%q) for the message of %s. The order is m.Keys[0].", order, t.order))
 	}
-	if age := time.Since(t.born); age >= t.outage {
-		t.tell(t.order, i18n.T("db.Committed returns %v.", age >= t.commits))
-		return age >= t.commits, nil
+	age := time.Since(t.born)
+	isDown := age >= t.downFrom && age < t.downTill
+	if isDown {
+		t.tell(t.order, i18n.T("db.Committed fails."))
+		return false, errDatabase
 	}
-	t.tell(t.order, i18n.T("db.Committed fails."))
-	return false, errDatabase
+	committed := age >= t.commits
+	isOvertaken := !committed && age+t.latency >= t.commits
+	if isOvertaken {
+		t.tell(t.order, i18n.T("db.Committed does not find the order. Its response takes %s.", walk.Seconds(t.latency)))
+		t.sleep(t.latency)
+	}
+	t.tell(t.order, i18n.T("db.Committed returns %v.", committed))
+	return committed, nil
 }
 
 // check passes a broker's check to the solution.
@@ -65,7 +126,7 @@ func (t *transaction) check(solution func(Orders, *pocketmq.MessageExt) (pocketm
 	var state pocketmq.TransactionState
 	var err error
 	switch {
-	case !t.call(t.order, "check", func() { state, err = solution(t, m) }):
+	case !t.callWithin(t.latency+instant, t.order, "check", func() { state, err = solution(t, m) }):
 	case err != nil || state == pocketmq.TransactionUnknown:
 		t.tell(t.order, i18n.T("Your check leaves it open."))
 	case state != pocketmq.TransactionCommit && state != pocketmq.TransactionRollback:
@@ -101,18 +162,8 @@ func playCheck(r *run, solution func(Orders, *pocketmq.MessageExt) (pocketmq.Tra
 	}
 	defer c.Close()
 	var all []*transaction
-	born := time.Now().Add(2 * time.Second)
-	for _, commits := range []time.Duration{0, r.between(70*time.Second, 170*time.Second), never} {
-		for _, outage := range []time.Duration{0, 0, r.between(250*time.Second, 5*time.Minute)} {
-			all = append(all, &transaction{run: r, commits: commits, outage: outage})
-		}
-	}
-	r.rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	// Brokers check at whole minutes, so this one is checked 1 s before its commit.
-	all = slices.Insert(all, 0, &transaction{run: r, commits: TransactionTimeout - time.Second})
-	for i, t := range all {
-		t.order, t.born = fmt.Sprint("order-", i+1), born
-		born = born.Add(r.between(time.Second, 9*time.Second))
+	for i, p := range transactions(r) {
+		all = append(all, &transaction{run: r, order: fmt.Sprint("order-", i+1), born: time.Now().Add(p.begins), plan: p})
 	}
 	of := func(m *pocketmq.MessageExt) *transaction {
 		return all[slices.IndexFunc(all, func(t *transaction) bool { return t.order == m.Keys[0] })]
@@ -158,11 +209,11 @@ func (t *transaction) judge() {
 	defer t.mu.Unlock()
 	switch {
 	case !t.decided:
-		t.fail(t.order, i18n.T("%s is still open after 8 min. After 15 checks the broker would discard it.", t.order))
+		t.fail(decidedInTime, t.order, i18n.T("%s is still open after 8 min. After 15 checks the broker would discard it.", t.order))
 	case t.arrived && t.commits == never:
-		t.fail(t.order, i18n.T("A consumer got the message of %s, which the database never committed.", t.order))
+		t.fail(followsDatabase, t.order, i18n.T("A consumer got the message of %s, which the database never committed.", t.order))
 	case !t.arrived && t.commits != never:
-		t.fail(t.order, i18n.T("The database has %s, but no consumer will ever get its message.", t.order))
+		t.fail(followsDatabase, t.order, i18n.T("The database has %s, but no consumer will ever get its message.", t.order))
 	default:
 		return
 	}

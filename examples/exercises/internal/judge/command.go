@@ -170,8 +170,8 @@ func (c *command) judge(t *testing.T, e exercise) (int, error) {
 			seeds = append(seeds, seed+1)
 		}
 	}
-	yours, err := entry{i18n.T("yours").In(c.catalog), e.yours}.judge(t, seeds)
-	if err == nil && (yours.broken == nil || !yours.broken.fatal) {
+	yours, err := entry{name: i18n.T("yours").In(c.catalog), play: e.yours}.judge(t, seeds, e.fixed)
+	if err == nil && !yours.broken.isFatal() {
 		err = c.compare(t, e, yours, seeds)
 	}
 	switch {
@@ -200,23 +200,23 @@ func (c *command) judge(t *testing.T, e exercise) (int, error) {
 func (c *command) compare(t *testing.T, e exercise, yours standing, seeds []uint64) error {
 	c.paragraph(i18n.T("Score: %s, as the mean of %s. Lower is better, and the target is %v.", e.unit, i18n.Count(len(seeds), "%d runs"), e.target))
 	fmt.Fprintln(c.out)
-	var drawn []result
 	seed := cmp.Or(yours.broken, yours.costly, &finding{seed: seeds[0]}).seed // that of the story
-	for i := range 1 + len(e.builtIn) {
-		s, err := yours, error(nil)
-		if i == 1 {
-			c.say("          ", i18n.T("Built in, for comparison:"))
+	drawn := []result{yours.results[seed]}
+	c.say(fmt.Sprintf("%8.1f  ", yours.score), yours.label())
+	if len(e.builtIn) > 0 {
+		c.say("          ", i18n.T("Built in, for comparison:"))
+	}
+	for _, other := range e.builtIn {
+		s, err := other.judge(t, seeds, e.fixed)
+		if err != nil {
+			return err
 		}
-		if i > 0 {
-			if s, err = e.builtIn[i-1].judge(t, seeds); err != nil {
-				return err
-			}
+		drawn = append(drawn, s.results[seed])
+		label := s.label()
+		if other.about.English != "" {
+			label = i18n.T("%s: %s", label, other.about)
 		}
-		name := i18n.Verbatim(s.name)
-		if drawn = append(drawn, s.results[seed]); s.broken != nil {
-			name = i18n.T("%s (breaks a rule)", s.name)
-		}
-		c.say(fmt.Sprintf("%8.1f  ", s.score), name)
+		c.say(fmt.Sprintf("%8.1f  ", s.score), label)
 	}
 	if c.svg == "" {
 		return nil

@@ -1,7 +1,10 @@
 package judge
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
@@ -17,15 +20,20 @@ type exercise struct {
 	unit              i18n.Text // of the score
 	target            float64   // the highest mean score that passes
 
+	fixed   int // the number of its fixed scenarios; see run.fixed
 	yours   func(*run) error
 	builtIn []entry
 	draw    func([]result, i18n.Catalog) *walk.Chart // from one seed of yours and builtIn; nil = it has no chart
 }
 
+// rule is the number of one of exercise.rules, from 1.
+type rule int
+
 // entry is a strategy with its scenario.
 type entry struct {
-	name string
-	play func(*run) error
+	name  string
+	about i18n.Text // may be empty
+	play  func(*run) error
 }
 
 func exercises(s Solutions) []exercise {
@@ -37,14 +45,15 @@ type standing struct {
 	name           string
 	score          float64 // the mean
 	broken, costly *finding
+	rules          []rule            // that it has broken
 	results        map[uint64]result // by seed
 }
 
-// judge plays each seed. It stops at a fatal finding.
-func (e entry) judge(t *testing.T, seeds []uint64) (standing, error) {
+// judge plays each seed, and then the fixed scenarios, which have no score. It stops at a fatal finding.
+func (e entry) judge(t *testing.T, seeds []uint64, fixed int) (standing, error) {
 	s, worst := standing{name: e.name, results: make(map[uint64]result)}, -1.0
 	for _, seed := range seeds {
-		res, err := play(t, seed, e.play)
+		res, err := play(t, seed, seeded, e.play)
 		if err != nil {
 			return s, fmt.Errorf("%s with seed %d: %w", e.name, seed, err)
 		}
@@ -54,9 +63,43 @@ func (e entry) judge(t *testing.T, seeds []uint64) (standing, error) {
 			worst, s.costly = res.score, res.costly
 		}
 		s.score += res.score / float64(len(seeds))
-		if s.broken = shorter(s.broken, res.broken); s.broken != nil && s.broken.fatal {
-			break
+		s.rules = append(s.rules, res.rules...)
+		s.broken = shorter(s.broken, res.broken)
+		if s.broken.isFatal() {
+			return s, nil
 		}
 	}
+	return e.addFixed(t, s, seeds[0], fixed)
+}
+
+// addFixed plays the fixed scenarios. The seed only names a command that repeats them.
+func (e entry) addFixed(t *testing.T, s standing, seed uint64, fixed int) (standing, error) {
+	for scenario := 1; scenario <= fixed; scenario++ {
+		res, err := play(t, seed, scenario, e.play)
+		if err != nil {
+			return s, fmt.Errorf("%s in fixed scenario %d: %w", e.name, scenario, err)
+		}
+		if res.broken.isFatal() {
+			s.broken = res.broken
+			break
+		}
+		s.rules = append(s.rules, res.rules...)
+		s.broken = cmp.Or(s.broken, res.broken) // prefer a story that the chart shows
+	}
 	return s, nil
+}
+
+// label returns the name, with the rules that it has broken.
+func (s standing) label() i18n.Text {
+	var numbers []string
+	for _, broken := range slices.Compact(slices.Sorted(slices.Values(s.rules))) {
+		numbers = append(numbers, strconv.Itoa(int(broken)))
+	}
+	switch len(numbers) {
+	case 0:
+		return i18n.Verbatim(s.name)
+	case 1:
+		return i18n.T("%s (breaks rule %s)", s.name, numbers[0])
+	}
+	return i18n.T("%s (breaks rules %s)", s.name, i18n.List(numbers))
 }

@@ -17,8 +17,16 @@ import (
 const (
 	healed, recovered, allSlow, pickEnd = 50 * time.Second, 70 * time.Second, 80 * time.Second, 100 * time.Second
 
-	pause    = 200 * time.Millisecond // between sends
-	attempts = 3
+	pause     = 200 * time.Millisecond // between sends
+	attempts  = 3
+	longFault = 20 * time.Second // from which avoidsFailures applies
+)
+
+// The rules of the exercise.
+const (
+	noFailedSend rule = iota + 1
+	evenRecovery
+	avoidsFailures
 )
 
 func pickExercise(s Solutions) exercise {
@@ -27,17 +35,19 @@ func pickExercise(s Solutions) exercise {
 		title: i18n.T("Choose a queue while brokers are slow or failing"),
 		goal: i18n.T("A producer sends five messages per second to three brokers, with up to three attempts each. Pick chooses the queue of an " +
 			"attempt; lastBroker is where the previous attempt failed, or empty. Report gets each outcome. A healthy broker responds at once, and a " +
-			"slow one takes 600 ms or more. A fault lasts 10 to 45 s. At the end, every broker is slow or failing. " +
+			"slow one takes 600 ms or more. A fault lasts up to 45 s. At the end, every broker is slow or failing. " +
 			"time.Now returns the cluster's time."),
 		rules: []i18n.Text{
 			i18n.T("No send fails while a broker can store it."),
 			i18n.T("Once all brokers have been healthy for 20 s, every queue gets at least half of an even share."),
+			i18n.T("A broker that fails for 20 s or more, while another is healthy, gets at most a tenth of the first attempts."),
 		},
 		hint: i18n.T("After a slow or failed attempt, skip that broker for some seconds. Only a send can show that it has recovered. " +
 			"When you would skip every broker, any one is better than lastBroker."),
 		java:   "MQFaultStrategy, LatencyFaultToleranceImpl, TopicPublishInfo",
 		unit:   i18n.T("milliseconds per send"),
 		target: 30,
+		fixed:  len(pickBrokers()),
 		yours:  func(r *run) error { return playPick(r, s.NewPicker) },
 		draw: func(results []result, language i18n.Catalog) *walk.Chart {
 			var senders []walk.Sender
@@ -54,11 +64,15 @@ func pickExercise(s Solutions) exercise {
 			return c
 		},
 	}
-	for i, cfg := range []fault.Config{{}, fault.V5(), fault.V4(), fault.Breaker()} {
-		e.builtIn = append(e.builtIn, entry{[]string{"off", "V5", "V4", "Breaker"}[i], func(r *run) error {
+	add := func(name string, cfg fault.Config, about i18n.Text) {
+		e.builtIn = append(e.builtIn, entry{name, about, func(r *run) error {
 			return playPick(r, func() Picker { return preset{fault.NewTracker(cfg), new(fault.Counter)} })
 		}})
 	}
+	add("off", fault.Config{}, i18n.T("no fault tolerance, so only a retry skips a broker"))
+	add("V5", fault.V5(), i18n.T("RocketMQ 5's preset avoids a slow broker for 2 s, and a failing one for 10 s"))
+	add("V4", fault.V4(), i18n.T("RocketMQ 4's preset avoids either for 30 s"))
+	add("Breaker", fault.Breaker(), i18n.T("avoids either for 1 min, but only one broker at a time"))
 	return e
 }
 
@@ -90,6 +104,7 @@ type sending struct {
 	slowness time.Duration
 
 	record   walk.Sender
+	firsts   []walk.Hit               // the first attempt of each send
 	lastUsed map[string]time.Duration // by broker
 	skipped  map[string]int           // attempts since then
 	tries    map[string]int           // by broker, before healed, that met its fault
@@ -108,15 +123,7 @@ func playPick(r *run, newPicker func() Picker) (err error) {
 	if s.queues, err = s.producer.Queues(r.ctx, topic); err != nil || !r.call("", "newPicker", func() { s.picker = newPicker() }) {
 		return err
 	}
-	broker := func(order []int, i int) string { return pickBrokers()[order[i]] }
-	first, last := r.rand.Perm(3), r.rand.Perm(3)
-	s.periods = []walk.Period{
-		{Broker: broker(first, 0), State: "slow", From: r.between(5*time.Second, 15*time.Second), Till: healed},
-		{Broker: broker(first, 1), State: "failing", From: r.between(15*time.Second, 25*time.Second), Till: r.between(35*time.Second, healed)},
-		{Broker: broker(last, 0), State: "slow", From: allSlow, Till: pickEnd},
-		{Broker: broker(last, 1), State: "slow", From: allSlow, Till: pickEnd},
-		{Broker: broker(last, 2), State: "failing", From: allSlow, Till: pickEnd},
-	}
+	s.periods = pickFaults(r)
 	var waited time.Duration
 	scored, even, shares := 0, 0, make(map[pocketmq.MessageQueue]int)
 	for n := 0; r.sleep(pause) && r.clock.Now() < pickEnd; n++ {
@@ -132,11 +139,12 @@ func playPick(r *run, newPicker func() Picker) (err error) {
 	}
 	for _, q := range s.queues {
 		if 2*shares[q]*len(s.queues) < even {
-			r.fail("", i18n.T("All brokers have been healthy since %s. But of the %d sends from %s to %s, %s got %d.",
+			r.fail(evenRecovery, "", i18n.T("All brokers have been healthy since %s. But of the %d sends from %s to %s, %s got %d.",
 				walk.Seconds(healed), even, walk.Seconds(recovered), walk.Seconds(allSlow), queueName(q), shares[q]))
 		}
 	}
 	slow, failing := s.periods[0], s.periods[1]
+	s.checkAvoided(failing)
 	r.explain("", i18n.T("%s took %v per send from %s to %s, and you sent to it %d times meanwhile. %s failed from %s to %s, and you tried it %d times.",
 		slow.Broker, s.slowness, walk.Seconds(slow.From), walk.Seconds(slow.Till), s.tries[slow.Broker],
 		failing.Broker, walk.Seconds(failing.From), walk.Seconds(failing.Till), s.tries[failing.Broker]))
@@ -149,6 +157,50 @@ func playPick(r *run, newPicker func() Picker) (err error) {
 	return nil
 }
 
+// pickFaults returns a slow period, a failing one, and those of the last phase.
+// In the fixed scenarios each broker has each role once. They have two long faults, a failure alone, and two brief faults.
+func pickFaults(r *run) []walk.Period {
+	first, last := r.rand.Perm(3), r.rand.Perm(3)
+	slowFrom := r.between(5*time.Second, 15*time.Second)
+	failingFrom := r.between(15*time.Second, 25*time.Second)
+	failingTill := r.between(35*time.Second, healed)
+	if r.fixed != seeded {
+		first = []int{r.fixed % 3, (r.fixed + 1) % 3, (r.fixed + 2) % 3}
+		last = first
+		const longest, brief = 45 * time.Second, 4 * time.Second
+		slowFrom = healed - []time.Duration{longest, brief, brief}[r.fixed-1]
+		failingFrom = healed - []time.Duration{longest, longFault, brief}[r.fixed-1]
+		failingTill = healed
+	}
+	brokers := pickBrokers()
+	return []walk.Period{
+		{Broker: brokers[first[0]], State: "slow", From: slowFrom, Till: healed},
+		{Broker: brokers[first[1]], State: "failing", From: failingFrom, Till: failingTill},
+		{Broker: brokers[last[0]], State: "slow", From: allSlow, Till: pickEnd},
+		{Broker: brokers[last[1]], State: "slow", From: allSlow, Till: pickEnd},
+		{Broker: brokers[last[2]], State: "failing", From: allSlow, Till: pickEnd},
+	}
+}
+
+// checkAvoided allows a failing broker a tenth of the first attempts. Skipping it only in retries gives it a ninth.
+func (s *sending) checkAvoided(failing walk.Period) {
+	var all, wasted int
+	for _, first := range s.firsts {
+		if first.At < failing.From || first.At >= failing.Till {
+			continue
+		}
+		all++
+		if first.Broker == failing.Broker {
+			wasted++
+		}
+	}
+	isLong := failing.Till-failing.From >= longFault
+	if isLong && 10*wasted > all {
+		s.fail(avoidsFailures, "", i18n.T("%s failed from %s to %s, but got %d of the %d first attempts.",
+			failing.Broker, walk.Seconds(failing.From), walk.Seconds(failing.Till), wasted, all))
+	}
+}
+
 // send makes the attempts of one message, and returns the last queue.
 func (s *sending) send(subject string) (q pocketmq.MessageQueue) {
 	lastBroker := ""
@@ -158,6 +210,9 @@ func (s *sending) send(subject string) (q pocketmq.MessageQueue) {
 			return q
 		}
 		q = picked
+		if attempt == 1 {
+			s.firsts = append(s.firsts, walk.Hit{Broker: q.BrokerName, At: s.clock.Now()})
+		}
 		s.use(q.BrokerName)
 		began := time.Now()
 		_, err := s.producer.SendTo(s.ctx, q, &pocketmq.Message{Topic: topic, Body: []byte("an order")})
@@ -172,7 +227,7 @@ func (s *sending) send(subject string) (q pocketmq.MessageQueue) {
 		}
 		lastBroker = q.BrokerName
 	}
-	s.fail(subject, i18n.T("The send has failed, although the brokers other than %s could have stored it.", lastBroker))
+	s.fail(noFailedSend, subject, i18n.T("The send has failed, although the brokers other than %s could have stored it.", lastBroker))
 	return q
 }
 

@@ -15,9 +15,13 @@ import (
 
 const (
 	handling             = 320 * time.Millisecond // of one message
+	slowHandling         = 20 * time.Second       // outlasts a customer's pause
+	slowEvery            = 50                     // messages, in the fixed scenario
 	growEvery            = 8 * time.Second        // twice
 	scoredFrom, routeEnd = 60 * time.Second, 90 * time.Second
 )
+
+const inOrder rule = 1
 
 func routeExercise(s Solutions) exercise {
 	return exercise{
@@ -25,6 +29,7 @@ func routeExercise(s Solutions) exercise {
 		title: i18n.T("Keep the order of each customer while queues are added"),
 		goal: i18n.T("18 customers send bursts of messages through one producer, with pauses of 5 to 15 s. Route chooses the queue of each message. " +
 			"An orderly consumer handles one message of each queue at a time, and cannot keep up with two queues, so an operator adds four. " +
+			"A message can take up to 20 s. " +
 			"Each element of queues has Next, the offset that its next message gets, and Consumed, below which the consumer has finished every offset."),
 		rules: []i18n.Text{i18n.T("The consumer begins a customer's message only after it has finished that customer's previous one.")},
 		hint: i18n.T("Any hash moves some customers while their messages still wait in the old queue. Remember where each customer's last " +
@@ -32,8 +37,9 @@ func routeExercise(s Solutions) exercise {
 		java:    "MessageQueueSelector, SelectMessageQueueByHash, ConsumeMessageOrderlyService",
 		unit:    i18n.T("seconds that a message waits, in the last 30 s of 90"),
 		target:  2,
+		fixed:   1,
 		yours:   func(r *run) error { return playRoute(r, s.NewRouter) },
-		builtIn: []entry{{"ShardingKey", func(r *run) error { return playRoute(r, nil) }}},
+		builtIn: []entry{{name: "ShardingKey", play: func(r *run) error { return playRoute(r, nil) }}},
 	}
 }
 
@@ -157,7 +163,12 @@ func (s *shopping) handle(_ context.Context, m *pocketmq.MessageExt) error {
 		s.overtook(e)
 	}
 	s.mu.Unlock()
-	s.sleep(handling)
+	isSlow := s.fixed != seeded && (i+1)%slowEvery == 0
+	if isSlow {
+		s.sleep(slowHandling)
+	} else {
+		s.sleep(handling)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e.finished, s.consumed[m.Queue] = true, m.QueueOffset+1
@@ -177,7 +188,8 @@ func (s *shopping) overtook(e *event) {
 	}
 	story = append(story, line{e.began, i18n.T("The consumer begins message %d, while message %d %s.", e.number, e.previous.number, state)})
 	s.update(func(res *result) {
-		res.broken = shorter(res.broken, &finding{seed: s.seed, verdict: i18n.T("The messages of %s are out of order.", e.customer), story: story})
+		res.rules = append(res.rules, inOrder)
+		res.broken = shorter(res.broken, &finding{s.seed, i18n.T("The messages of %s are out of order.", e.customer), story, inOrder})
 	})
 }
 

@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -22,7 +23,8 @@ import (
 const (
 	topic, group = "orders", "billing"
 
-	hangAfter = time.Minute // of virtual time, in one call of a handler
+	instant   = time.Millisecond // computing takes no virtual time
+	hangAfter = time.Minute      // of virtual time, in one call of a handler
 	// A solution that spins or waits for a mutex stops virtual time. It gets 3 s of real time,
 	// counted in ticks so that a pause of the whole process is only one.
 	tick, stuckTicks = 100 * time.Millisecond, 30
@@ -39,12 +41,21 @@ type finding struct {
 	seed    uint64
 	verdict i18n.Text
 	story   []line
-	fatal   bool // a panic, a hang or an invalid result, which ends the judging
+	rule    rule // 0 if it explains a score
 }
 
-// shorter returns the finding to report: a fatal one, or else the one with the shorter story. Either may be nil.
+// fatal stands for a panic, a hang or an invalid result, which ends the judging.
+const fatal rule = -1
+
+func (f *finding) isFatal() bool { return f != nil && f.rule == fatal }
+
+// shorter returns the finding to report: a fatal one, or else that of the first rule with the shortest story. Either may be nil.
 func shorter(a, b *finding) *finding {
-	if a == nil || b != nil && !a.fatal && (b.fatal || len(b.story) < len(a.story)) {
+	if a == nil || b == nil || a.isFatal() {
+		return cmp.Or(a, b)
+	}
+	order := cmp.Or(cmp.Compare(a.rule, b.rule), cmp.Compare(len(a.story), len(b.story)))
+	if order > 0 {
 		return b
 	}
 	return a
@@ -54,17 +65,22 @@ func shorter(a, b *finding) *finding {
 type result struct {
 	score  float64  // lower is better
 	broken *finding // a violated rule
+	rules  []rule   // all violated ones, with repeats
 	costly *finding // explains a bad score
 	chart  *walk.Chart
 	sender walk.Sender // its part of a chart of several runs
 	faults []walk.Period
 }
 
+// seeded is the run.fixed of a scenario that depends on its seed.
+const seeded = 0
+
 // run is one scenario with one seed. Only the scenario's goroutine uses rand.
 type run struct {
 	ctx   context.Context // ends at a fatal finding
 	stop  context.CancelFunc
 	seed  uint64
+	fixed int // seeded, or the number of a scenario that is the same for every seed
 	rand  *rand.Rand
 	clock walk.Clock
 	log   *walk.Log
@@ -79,8 +95,11 @@ type run struct {
 }
 
 // play runs a scenario in a synctest bubble. An error is the judge's own.
-func play(t *testing.T, seed uint64, scenario func(*run) error) (result, error) {
-	r := &run{seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), stories: make(map[string][]line)}
+func play(t *testing.T, seed uint64, fixed int, scenario func(*run) error) (result, error) {
+	r := &run{seed: seed, fixed: fixed, rand: rand.New(rand.NewPCG(seed, 0)), stories: make(map[string][]line)}
+	if fixed != seeded {
+		r.rand = rand.New(rand.NewPCG(0, uint64(fixed)))
+	}
 	ended := make(chan error, 1)
 	go func() { // it never ends after a solution has stopped virtual time
 		var err error
@@ -112,7 +131,7 @@ func play(t *testing.T, seed uint64, scenario func(*run) error) (result, error) 
 			moves, stuck = r.moves.Load(), 0
 		}
 	}
-	r.find(*r.current.Load(), true, i18n.T("Your code hangs. Look for an endless loop, or for a mutex that stays locked or that processes share."))
+	r.find(*r.current.Load(), fatal, i18n.T("Your code hangs. Look for an endless loop, or for a mutex that stays locked or that processes share."))
 	return r.outcome(), nil
 }
 
@@ -134,6 +153,11 @@ func (r *run) cluster(queues int, timings pocketmq.Timings, brokers ...string) (
 // call runs a function of the solution, and reports whether it has returned or called runtime.Goexit.
 // Otherwise the run ends, and the caller must not read what f writes.
 func (r *run) call(subject, name string, f func()) bool {
+	return r.callWithin(instant, subject, name, f)
+}
+
+// callWithin is call for a function that may wait for the database.
+func (r *run) callWithin(limit time.Duration, subject, name string, f func()) bool {
 	if r.ctx.Err() != nil {
 		return false
 	}
@@ -142,10 +166,7 @@ func (r *run) call(subject, name string, f func()) bool {
 	r.moves.Add(1)
 	defer r.moves.Add(1)
 	defer r.calls.Add(-1)
-	done, limit := make(chan struct{}), time.Millisecond // computing takes no virtual time
-	if name == "Charge" {
-		limit = hangAfter
-	}
+	done := make(chan struct{})
 	go func() { // abandoned if f hangs
 		defer close(done)
 		defer func() {
@@ -182,25 +203,28 @@ func (r *run) tell(subject string, text i18n.Text) {
 }
 
 // fail records a violated rule. The run continues, to complete the score.
-func (r *run) fail(subject string, verdict i18n.Text) { r.find(subject, false, verdict) }
+func (r *run) fail(broken rule, subject string, verdict i18n.Text) {
+	r.find(subject, broken, verdict)
+	r.update(func(res *result) { res.rules = append(res.rules, broken) })
+}
 
 // abort records a fatal finding, and ends the run.
 func (r *run) abort(subject string, verdict i18n.Text) {
-	r.find(subject, true, verdict)
+	r.find(subject, fatal, verdict)
 	r.stop()
 }
 
-func (r *run) find(subject string, fatal bool, verdict i18n.Text) {
+func (r *run) find(subject string, broken rule, verdict i18n.Text) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.broken = shorter(r.broken, &finding{r.seed, verdict, slices.Clone(r.stories[subject]), fatal})
+	r.broken = shorter(r.broken, &finding{r.seed, verdict, slices.Clone(r.stories[subject]), broken})
 }
 
 // explain keeps the story of a subject as the reason for the score.
 func (r *run) explain(subject string, verdict i18n.Text) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.costly = &finding{r.seed, verdict, slices.Clone(r.stories[subject]), false}
+	r.costly = &finding{r.seed, verdict, slices.Clone(r.stories[subject]), 0}
 }
 
 // update changes the result.
