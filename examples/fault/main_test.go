@@ -96,6 +96,19 @@ func TestTheChartHasOneElementPerWindow(t *testing.T) {
 	})
 }
 
+func TestTheChartExplainsItsRowsAndJoinsShortTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "chart.svg")
+		listen(t, "-speed", "1", "-strategy", "Breaker", "-svg", file)
+		drawing, err := os.ReadFile(file)
+		require.NoError(t, err)
+		assert.Less(t, bytes.Count(drawing, []byte(`class="window"`)), 12)
+		for _, text := range []string{"Injected faults", "off: no fault tolerance", "broker-c is avoided in turns"} {
+			assert.True(t, bytes.Contains(drawing, []byte(text)), text)
+		}
+	})
+}
+
 func TestPresetDescriptionsMatchTheirConfigs(t *testing.T) {
 	now := time.Now()
 	for _, p := range presets()[1:] {

@@ -13,7 +13,10 @@ const (
 	colourAvoided = 4
 )
 
-// Period is a time in which a broker is in a state: "slow", "failing" or "avoided".
+// InTurns is the state of a broker that is avoided and used in quick alternation.
+const InTurns = "avoided in turns"
+
+// Period is a time in which a broker is in a state: "slow", "failing", "avoided" or InTurns.
 type Period struct {
 	Broker, State string
 	From, Till    time.Duration
@@ -44,8 +47,8 @@ func Avoidance(brokers []string, faults []Period, senders []Sender, until time.D
 			{Style: Style{Tick: true}, Text: "slow or failed attempt"},
 		},
 	}
-	colours := map[string]int{"slow": colourSlow, "failing": colourFailing, "avoided": colourAvoided}
-	for _, s := range append([]Sender{{Name: "trouble", Avoided: faults}}, senders...) {
+	colours := map[string]int{"slow": colourSlow, "failing": colourFailing, "avoided": colourAvoided, InTurns: colourAvoided}
+	for _, s := range append([]Sender{{Name: "Injected faults", Avoided: faults}}, senders...) {
 		first := len(c.Lanes)
 		for _, broker := range brokers {
 			c.Lanes = append(c.Lanes, Lane{Group: s.Name, Name: broker})
@@ -53,13 +56,17 @@ func Avoidance(brokers []string, faults []Period, senders []Sender, until time.D
 		for _, p := range s.Avoided {
 			till := min(p.Till, until)
 			c.Windows = append(c.Windows, Window{
-				Lane: first + slices.Index(brokers, p.Broker), From: p.From, Till: till, Style: Style{Colour: colours[p.State]},
+				Lane: first + slices.Index(brokers, p.Broker), From: p.From, Till: till, Style: Style{Colour: colours[p.State], Faded: p.State == InTurns},
 				Text: fmt.Sprintf("%s is %s from %s to %s", p.Broker, p.State, Seconds(p.From), Seconds(till)),
 			})
 		}
 		for _, h := range s.Hits {
 			c.Ticks = append(c.Ticks, Tick{Lane: first + slices.Index(brokers, h.Broker), At: h.At})
 		}
+	}
+	hasTurns := slices.ContainsFunc(c.Windows, func(w Window) bool { return w.Style.Faded })
+	if hasTurns {
+		c.Legend = append(c.Legend, Key{Style: Style{Colour: colourAvoided, Faded: true}, Text: InTurns + " with other brokers"})
 	}
 	return c
 }

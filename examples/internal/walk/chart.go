@@ -23,6 +23,7 @@ type Chart struct {
 	Bars            []Bar
 	Moments         []Moment // events, drawn as lines through all lanes
 	Legend          []Key
+	Notes           []string      // lines below the legend
 	Until           time.Duration // end of the time axis
 }
 
@@ -115,7 +116,8 @@ func (c *Chart) WriteSVG(to io.Writer) error {
 	lanesTop := top + labelRows*rowHeight + 10
 	bottom := c.laneTop(lanesTop, len(c.Lanes))
 	legend, legendRows := c.placeLegend(bottom + 58)
-	height := bottom + 58 + legendRows*20 + 6
+	notesTop := bottom + 58 + legendRows*20 + 6
+	height := notesTop + len(c.Notes)*laneHeight
 
 	fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" font-family="Helvetica, Arial, sans-serif" font-size="11" fill="#333333">`+"\n", chartWidth, height, chartWidth, height)
 	fmt.Fprintf(w, "<title>%s</title>\n", escape(c.Title))
@@ -150,6 +152,9 @@ func (c *Chart) WriteSVG(to io.Writer) error {
 	}
 	for i, l := range legend {
 		drawKey(w, c.Legend[i], l)
+	}
+	for i, note := range c.Notes {
+		fmt.Fprintf(w, `<text x="%d" y="%d">%s</text>`+"\n", left, notesTop+i*laneHeight, escape(note))
 	}
 	fmt.Fprintln(w, "</svg>")
 	return w.Flush()
