@@ -30,6 +30,10 @@ func TestATextIsTranslatedWithItsArguments(t *testing.T) {
 	assert.JSONEq(t, `["a, %d and c has 1 queue", "2 个队列"]`, string(data))
 }
 
+func TestOnlyAnArgumentKeepsASpaceBetweenChineseCharacters(t *testing.T) {
+	assert.Equal(t, "a 和甲 乙", T("%s and %s", "a", "甲 乙").In(Catalog{"%s and %s": "%s 和 %s"}))
+}
+
 func files(t *testing.T, patterns ...string) map[string]string {
 	sources := make(map[string]string)
 	for _, pattern := range patterns {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Catalog maps English formats to those of another language. nil is English.
@@ -68,7 +70,23 @@ func (t Text) In(c Catalog) string {
 			args[i] = inner.In(c)
 		}
 	}
-	return fmt.Sprintf(format, args...)
+	return fill(format, args)
+}
+
+// fill is fmt.Sprintf, but drops a space of the format that ends up between two Chinese characters.
+func fill(format string, args []any) string {
+	const space = "\uFDD0" // a noncharacter, which tells the format's spaces from those of the arguments
+	marked := strings.ReplaceAll(format, " ", space)
+	parts := strings.Split(fmt.Sprintf(marked, args...), space)
+	for i := 1; i < len(parts); i++ {
+		before, _ := utf8.DecodeLastRuneInString(parts[i-1])
+		after, _ := utf8.DecodeRuneInString(parts[i])
+		isStray := unicode.Is(unicode.Han, before) && unicode.Is(unicode.Han, after)
+		if !isStray {
+			parts[i-1] += " "
+		}
+	}
+	return strings.Join(parts, "")
 }
 
 // Translated returns a text that prints and marshals in the language of c.
