@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -39,7 +40,9 @@ func (b *browser) onDarkPhone(name string) {
 
 func TestBrowserPagesThroughWholeMessages(t *testing.T) {
 	b := openBrowser(t)
-	c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
+	timings := mqtest.Fast()
+	timings.TransactionImmunity = time.Hour // the transaction stays open however slow the browser is
+	c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Timings: timings})
 	body := `{"b":12345678901234567890,"2":[1.0,{}],"name":"a, ` + "\u202e" + `b","pad":"` + strings.Repeat("x", 5000) + `","end":true}`
 	mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Tag: "paid", Keys: []string{"order-1"}, Body: []byte(body)})
 	for i := range 52 {
@@ -76,6 +79,10 @@ func TestBrowserPagesThroughWholeMessages(t *testing.T) {
 	mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Tag: "paid", Body: []byte("second")})
 	b.see(`[data-key="dead"] summary`, "second")
 	assert.Contains(t, b.eval(`document.activeElement.closest('summary').innerText`), "1234", "the focus follows its row")
+	assert.Equal(t, "[true,true]", b.eval(`{
+		const box = selector => document.querySelector('[data-key="dead"] tbody ' + selector).getBoundingClientRect();
+		[box('td:nth-last-child(2)').width >= 250, box('td:last-child button + button').left - box('td:last-child button').right >= 4]
+	}`), "the last error has room, and the buttons are apart")
 	b.screenshot("dead-letters")
 	b.onDarkPhone("dead-letters-phone")
 

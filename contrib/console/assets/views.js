@@ -170,7 +170,7 @@ export const pages = {
     });
     const dead = await messageList(s, {
       path: `${path}/dead-letters?tag=${escape(tag)}`, empty: tr('None.'), heads: [tr('Last error'), ''],
-      cells: m => [m.lastError && el('span', {class: 'text'}, m.lastError), el('span', {},
+      cells: m => [m.lastError && el('span', {class: 'text'}, m.lastError), el('span', {class: 'actions'},
         action(s, tr('Resend'), `dead-letters/${m.offsetId}/resend`, {done: tr('Resent the message to {0}.', name)}),
         action(s, tr('Resend and delete'), `dead-letters/${m.offsetId}/resend-and-delete`,
           {done: tr('Resent the message to {0}, and deleted its dead letter.', name)}),
