@@ -323,6 +323,7 @@ var allowedImports = map[string]map[string]string{
 		".":             "each lesson runs a Cluster",
 		"fault":         "the lesson on slow brokers",
 		"internal/node": "background tasks and cancellable waits",
+		"protocol":      "the request that a lesson fails",
 		"rebalance":     "the lesson on strategies",
 	},
 	"contrib/console": {

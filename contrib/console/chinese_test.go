@@ -40,6 +40,7 @@ func TestEachLessonHasChineseTextsWhileTheAPIStaysEnglish(t *testing.T) {
 						assert.Regexp(l, `\p{Han}`, text)
 						assert.Empty(l, english(text), text)
 						assert.NotContains(l, m[1], "%!")
+						assert.NotRegexp(l, `\p{Han} \p{Han}`, text, "a stray space")
 					}
 				}
 			})
@@ -72,7 +73,8 @@ func (b *browser) checkChinese(name string) {
 	for _, text := range slices.Compact(slices.Sorted(slices.Values(page.Texts))) {
 		text, _, _ = strings.Cut(text, "：")
 		assert.Empty(b, english(text), "%s: %s", name, text)
-		if regexp.MustCompile(`^[A-Z][a-z]+( |\.|$)`).MatchString(text) && !slices.Contains([]string{"English", "Demo", "Lesson", "Action", "Elected", "Truncated", "Rebalanced"}, text) {
+		isName := slices.Contains([]string{"English", "Action", "Elected", "Truncated", "Rebalanced"}, text)
+		if regexp.MustCompile(`^[A-Z][a-z]+( |\.|$)`).MatchString(text) && !isName {
 			b.Errorf("%s: %q is English", name, text)
 		}
 	}

@@ -31,6 +31,7 @@ type Events struct {
 	list    []event
 	last    int64
 	avoided []pocketmq.BrokerAvoided // until their end is in list
+	limited map[string][]string      // by producer, its isolated brokers while they exceed fault.Config.MaxIsolated
 }
 
 type event struct {
@@ -52,8 +53,9 @@ type event struct {
 
 // Types of the events that the console adds to the cluster's.
 const (
-	actionType         = "Action" // of a user or a lesson
-	avoidanceEndedType = "AvoidanceEnded"
+	actionType           = "Action" // of a user or a lesson
+	avoidanceEndedType   = "AvoidanceEnded"
+	avoidanceLimitedType = "AvoidanceLimited"
 )
 
 // joined is the state of a MemberJoined. That of a MemberLeft is its reason.
@@ -168,6 +170,49 @@ func (l *Events) followAvoidances(producers []*pocketmq.Producer) {
 	l.endAvoidances(time.Now())
 }
 
+// followLimits adds an event when a producer has isolated more brokers than it may avoid.
+// BrokerAvoided does not tell that. l may be nil.
+func (l *Events) followLimits(producers []*pocketmq.Producer) {
+	if l == nil {
+		return
+	}
+	limited, limits := make(map[string][]string), make(map[string]int)
+	for _, p := range producers {
+		isolated, avoided := isolatedBy(p)
+		if avoided < len(isolated) {
+			limited[p.ClientID()] = isolated
+			limits[p.ClientID()] = avoided
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for client, brokers := range limited {
+		if slices.Equal(brokers, l.limited[client]) {
+			continue
+		}
+		text := i18n.T("%s has reached its limit, and now avoids only %d of %s at a time: whichever was slow or failed last.",
+			client, limits[client], i18n.List(brokers))
+		l.add(event{
+			Time: time.Now(), Node: client, Type: avoidanceLimitedType, Text: text,
+			Fields: map[string]string{"Brokers": fmt.Sprint(brokers)}, subject: subject{"limit " + client, text.English},
+		})
+	}
+	l.limited = limited
+}
+
+// isolatedBy returns the brokers that a producer has isolated, and how many of them it avoids.
+func isolatedBy(p *pocketmq.Producer) (brokers []string, avoided int) {
+	for _, i := range p.Metrics().Isolations {
+		if i.Avoided {
+			avoided++
+		}
+		if i.Avoided || time.Now().Before(i.Until) {
+			brokers = append(brokers, i.Broker)
+		}
+	}
+	return brokers, avoided
+}
+
 // note records an action, and returns the event's number. l may be nil.
 func (l *Events) note(text i18n.Text) int64 {
 	if l == nil {
@@ -198,7 +243,7 @@ func (l *Events) clear() {
 	if l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.list, l.avoided = nil, nil
+		l.list, l.avoided, l.limited = nil, nil, nil
 	}
 }
 
@@ -221,6 +266,7 @@ type eventList struct {
 
 func (c *Console) events(r *http.Request, language i18n.Catalog) (eventList, error) {
 	c.cfg.Events.followAvoidances(c.cluster.Producers())
+	c.cfg.Events.followLimits(c.cluster.Producers())
 	p := parameters(r, "after", "view", "text", "last")
 	events, view := c.cfg.Events.after(p.number("after", 0, 0, 1<<62)), p.Get("view")
 	if !slices.Contains([]string{"", "all", "merged", "main"}, view) {

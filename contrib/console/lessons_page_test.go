@@ -18,7 +18,22 @@ type pageStep struct {
 	result string    // a regular expression
 }
 
-// All lessons take three minutes, so only a long run takes more than the first.
+func TestBrowserShowsThatAPageIsLoading(t *testing.T) {
+	b := openBrowser(t)
+	d, err := console.StartDemo(t.Context(), console.DemoConfig{})
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, d.Close()) })
+	address := serve(t, d.Cluster(), console.Config{Demo: d})
+	for held, title := range map[string]string{"overview": "PocketMQ", "lessons": "PocketMQ Demo"} {
+		b.call("Fetch.enable", fmt.Sprintf(`{"patterns": [{"urlPattern": "*/api/%s"}]}`, held))
+		b.open(address + "/?" + held + "#lessons")
+		b.until(fmt.Sprintf(`location.search === '?%s' && document.readyState !== 'loading'`, held))
+		b.see("h1", title)
+		assert.Equal(t, "Loading…", b.text("#view"), held)
+	}
+}
+
+// All lessons take six minutes, so only a long run takes more than the first.
 func TestBrowserTakesTheLessons(t *testing.T) {
 	const round = "Add dora, then stop anna"
 	joined := [2]string{".owner", "dora"}
@@ -40,12 +55,14 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 			{round, [2]string{}, `bert 3, carla 6 and dora 3`},
 			{round, [2]string{".owner", "no owner"}, `No consumer reads 3 queues`},
 			{"Start anna", [2]string{}, `for [1-9]\d* waiting message`},
+			{"Add dora without telling carla", [2]string{}, `carla and dora both own 3 queues.* Both handled order`},
+			{"Tell carla", [2]string{}, `Every queue had one owner`},
 		}},
 		{"slow", "0", []pageStep{
-			{"Slow down broker-a", [2]string{`[data-key="broker-a/0"]`, "+800 ms"}, `broker-a 2\d%.* avoids no broker`},
-			{"Turn fault tolerance on", [2]string{"[data-to=broker-a]", "avoided"}, `broker-a \d%.* avoids 1 broker`},
-			{"Slow down broker-b too", [2]string{`[data-key="broker-b/0"]`, "+800 ms"}, `[1-9]\d+ took 550 ms.* avoids 1 broker`},
-			{"Remove the limit", [2]string{"[data-to=broker-b]", "avoided"}, `broker-a \d%, broker-b \d%.* avoids [2-4] brokers`},
+			{"Slow down broker-a", [2]string{`[data-key="broker-a/0"]`, "+800 ms"}, `broker-a 2\d%.* avoided no broker`},
+			{"Turn fault tolerance on", [2]string{"[data-to=broker-a]", "avoided"}, `broker-a \d%.* avoided broker-a\.`},
+			{"Slow down broker-b too", [2]string{`[data-key="broker-b/0"]`, "+800 ms"}, `[1-9]\d+ took 550 ms.* in turns, 1 at a time`},
+			{"Remove the limit", [2]string{"[data-to=broker-b]", "avoided"}, `broker-a \d%, broker-b \d%.* avoided broker-a and broker-b\.`},
 			{"Speed both up", [2]string{}, `broker-a 2\d%, broker-b 2\d%`},
 		}},
 		{"nameservers", "0", []pageStep{
@@ -60,6 +77,9 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 			{"Kill the master of broker-sync", [2]string{".lease", "runs out"}, `took over.* 0 never reached`},
 			{"Cut off the master of broker-async", [2]string{".replica", "cut off from its master"}, `took over.* [1-9]\d* never reached`},
 			{"Cut off the master of broker-sync", [2]string{".lease", "runs out"}, `took over.* 0 never reached`},
+			{"Cut off a slave, then try to elect it", [2]string{".replica", "cut off from its master"}, `refused to elect`},
+			{"Kill the master of broker-sync", [2]string{".lease", "runs out"}, `was not in the in-sync set.* 0 never reached`},
+			{"Kill the master of broker-async", [2]string{".lease", "runs out"}, `won with the longest log`},
 		}},
 		{"duplicates", "0", []pageStep{
 			{"Charge every delivery", [2]string{".events", "is delivered twice"}, `paid \d+ extra charges`},
@@ -70,6 +90,8 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 	for _, l := range lessons[:testenv.Size(1, len(lessons))] {
 		t.Run(l.id, func(t *testing.T) {
 			b := openBrowser(t)
+			b.resize(1280, 800)
+			b.call("Emulation.setEmulatedMedia", `{"features": [{"name": "prefers-reduced-motion", "value": "reduce"}]}`) // saves CPU
 			d, err := console.StartDemo(t.Context(), console.DemoConfig{})
 			require.NoError(t, err)
 			t.Cleanup(func() { assert.NoError(t, d.Close()) })
@@ -80,6 +102,7 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 			b.screenshot("lessons")
 			assert.Equal(t, `"1"`, b.eval(`getComputedStyle(document.querySelector('[data-lesson]')).opacity`), "an enabled button looks enabled")
 			b.click("[data-key="+l.id+"]", "Start")
+			events := 0
 			for i, s := range l.steps {
 				b.see(".step h3", fmt.Sprintf("Step %d of %d", i+1, len(l.steps)))
 				if i == 1 { // by keyboard
@@ -100,9 +123,11 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 				if i == 1 {
 					assert.Equal(t, "true", b.eval(`document.activeElement.matches('.step button')`), "the next step's button has the focus")
 				}
-				b.screenshot(fmt.Sprintf("lesson-%s-%d", l.id, i+1))
+				events = b.checkAgreement(events)
+				b.checkBothLanguages(fmt.Sprintf("lesson-%s-%d", l.id, i+1))
 			}
 			b.see(".step", "Lesson complete")
+			assert.NotContains(t, b.text(".share"), "%", "a producer that has stopped shows no shares")
 			assert.Regexp(t, `^"`+l.lost+` 0"$`, b.eval(`['lost', 'waiting'].map(c => document.querySelector('[data-count=' + c + '] dd').innerText).join(' ')`))
 			b.resize(390, 900)
 			b.call("Emulation.setEmulatedMedia", `{"features": [{"name": "prefers-color-scheme", "value": "dark"}]}`)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -112,6 +113,10 @@ func TestLessonStrategiesMoveDifferentNumbersOfQueues(t *testing.T) {
 		assert.Greater(l, got["CONSISTENT_HASH"][2], 4, "uneven")
 		assert.Contains(l, steps[2].Result, "consumers that stayed: 0.")
 		assert.Contains(l, steps[5].Result, "No consumer reads 3 queues")
+		require.Len(l, steps, 9)
+		assert.Regexp(l, `carla and dora both own 3 queues.* Both handled order \d+ from broker-b:[345]\..* No consumer reads 2 queues`, steps[7].Result)
+		assert.InDelta(l, 40, steps[7].Figures[3], 8, "a quarter of the messages of 4 s")
+		assert.Regexp(l, `Every queue had one owner.* had no duplicate`, steps[8].Result)
 		assert.Zero(l, counts.Lost+counts.Failed)
 	})
 }
@@ -133,12 +138,15 @@ func TestLessonHangHoldsQueuesOnlyWithPulls(t *testing.T) {
 func TestLessonSlowBrokersAreAvoidedUpToTheLimit(t *testing.T) {
 	withLearner(t, func(l learner) {
 		steps, counts := l.finish("slow")
+		avoided := []string{"no broker.", "broker-a.", "broker-a and broker-b in turns, 1 at a time", "broker-a and broker-b.", "no broker."}
 		// With the limit, the two slow brokers take turns in an order that depends on the scheduler.
 		for i, want := range []struct{ slow, top, within float64 }{{25, 25, 8}, {0, 33, 8}, {38, 38, 22}, {0, 50, 8}, {0, 25, 8}} {
 			assert.InDelta(l, want.slow, steps[i].Figures[0], want.within, "slow sends: %s", steps[i].Title)
 			assert.InDelta(l, want.top, steps[i].Figures[2], want.within, "top share: %s", steps[i].Title)
-			assert.Contains(l, steps[i].Result, "avoids "+[]string{"no", "1", "1", "2", "no"}[i]+" broker")
+			assert.Contains(l, steps[i].Result, "avoided "+avoided[i])
 		}
+		events := l.do("GET", "/lessons/"+l.run().ID+"/api/events", "").Body.String()
+		assert.Equal(l, 2, strings.Count(events, "clears its fault table"), "the recovery waits for the avoidances to run out")
 		assert.Zero(l, counts.Lost+counts.Failed)
 	})
 }
@@ -159,8 +167,19 @@ func TestLessonNameServersFailAndABrokerExpires(t *testing.T) {
 func TestLessonFailoverLosesMessagesOnlyWithAsynchronousReplication(t *testing.T) {
 	withLearner(t, func(l learner) {
 		steps, counts := l.finish("failover")
-		lost := 0
+		require.Len(l, steps, 7)
+		refused := regexp.MustCompile(`refused to elect (\S+), .* lacked [1-9]\d+ records`).FindStringSubmatch(steps[4].Result)
+		require.NotNil(l, refused, steps[4].Result)
+		assert.Regexp(l, `won, because `+refused[1]+` was not in the in-sync set.* 0 never reached`, steps[5].Result)
+		assert.Regexp(l, `won with the longest log .* [1-9]\d+ records more than`, steps[6].Result)
+		duplicated := 0
 		for _, s := range steps {
+			duplicated += s.Figures[1]
+		}
+		assert.Equal(l, counts.Duplicated, duplicated, "the steps account for every duplicate")
+		lost := steps[6].Figures[0]
+		for _, s := range steps[:4] {
+			assert.Regexp(l, `won with the (lowest ID|longest log)`, s.Result)
 			if lost += s.Figures[0]; strings.HasSuffix(s.Title, "asynchronous") {
 				assert.Positive(l, s.Figures[0], s.Title)
 			} else {

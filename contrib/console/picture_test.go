@@ -122,6 +122,7 @@ func TestABrokerBeyondTheLimitIsNotAvoided(t *testing.T) {
 		assert.True(t, brokers[0].Isolation.Failed && brokers[0].AvoidedUntil == nil && brokers[0].Share > 0)
 		assert.True(t, brokers[1].AvoidedUntil != nil && brokers[1].Share == 0)
 		assert.Len(t, a.sentences("text=because+a+send+failed"), 2)
+		assert.Len(t, a.sentences("text=only+1+of+a+and+b+at+a+time"), 1)
 	})
 }
 

@@ -97,6 +97,17 @@ type groupQueue struct {
 	Lag       int64    `json:"lag"`
 }
 
+// queuesOf asks a lesson's consumer itself. A broker knows only who pulled a queue last, which hides a second owner.
+func (c *Console) queuesOf(m pocketmq.MemberStatus) []pocketmq.MessageQueue {
+	if c.lessonRun != nil {
+		held, known := c.lessonRun.Assignment(m.ClientID)
+		if known {
+			return held
+		}
+	}
+	return slices.Concat(m.Assigned, m.RetryQueues)
+}
+
 func (c *Console) group(ctx context.Context, r *http.Request) (groupDetail, error) {
 	var st pocketmq.GroupStatus
 	if err := c.cluster.WaitGroup(ctx, r.PathValue("group"), func(s pocketmq.GroupStatus) bool { st = s; return true }); err != nil {
@@ -112,7 +123,7 @@ func (c *Console) group(ctx context.Context, r *http.Request) (groupDetail, erro
 	owners := make(map[pocketmq.MessageQueue][]string)
 	for _, m := range st.Members {
 		g.Members = append(g.Members, groupMember{m.ClientID, m.Addr, m.Subscriptions})
-		for _, q := range slices.Concat(m.Assigned, m.RetryQueues) {
+		for _, q := range c.queuesOf(m) {
 			owners[q] = append(owners[q], m.ClientID)
 		}
 	}

@@ -5,6 +5,7 @@ import {byId, el, patch, reason} from './dom.js';
 import {confirmed, forms} from './forms.js';
 import {History} from './history.js';
 import {tr, translatePage} from './language.js';
+import {fitEvents} from './lessons.js';
 import {drawTraffic} from './picture.js';
 import {visible} from './text.js';
 import {pages} from './views.js';
@@ -46,7 +47,8 @@ let started = 0, finished = 0; // count the calls of draw, so that a slow one ca
 async function draw() {
   const {now} = state, hash = location.hash, {page, name} = address();
   if (!now) return;
-  byId('cluster').textContent = now.cluster;
+  const builtInName = now.demo ? tr('Demo') : tr('Lesson');
+  byId('cluster').textContent = now.lessons ? builtInName : now.cluster;
   byId('lessons-link').hidden = !now.lessons;
   byId('mode').textContent = now.allowChanges ? tr('changes allowed') : tr('read-only');
   show('chaos', now.chaos === 'off' ? '' : tr('Chaos is on, with the setting {0}. The events list the injected faults.', now.chaos), false);
@@ -59,7 +61,7 @@ async function draw() {
   const view = byId('view'), turn = ++started;
   if (drawn !== hash) {
     if (view.contains(document.activeElement)) view.focus({preventScroll: true});
-    view.replaceChildren();
+    view.replaceChildren(el('p', {class: 'muted loading'}, tr('Loading…')));
     state.opened.clear();
   }
   drawn = hash;
@@ -75,6 +77,7 @@ async function draw() {
   patch(view, [...el('div', {}, content).childNodes]);
   restoreFocus(focused);
   drawTraffic();
+  fitEvents();
 }
 
 /** @param {boolean} sample whether the charts get a point */
@@ -88,6 +91,7 @@ async function refresh(sample) {
     show('problem', '');
   } catch (e) {
     show('problem', reason(e));
+    document.querySelector('.loading')?.remove();
     return;
   }
   await draw();
@@ -179,6 +183,7 @@ document.addEventListener('input', ({target}) => {
 });
 
 addEventListener('resize', drawTraffic);
+addEventListener('resize', fitEvents);
 
 function navigate() {
   if (location.hash.startsWith('#token=')) {

@@ -81,6 +81,15 @@ function stepCard(s, run, lessons) {
   return card(title, step.watch, button(s, running ? tr('Running…') : step.button, `lesson-runs/${run.id}/steps/${count(i + 1)}`, 'primary', running));
 }
 
+/** Hides the events that a lesson's list has no room for, so that none is cut. */
+export function fitEvents() {
+  const end = document.querySelector('.latest')?.getBoundingClientRect().bottom ?? 0;
+  const items = [...document.querySelectorAll('.latest li')];
+  for (const item of items) item.removeAttribute('hidden');
+  const overflowing = items.filter(item => item.getBoundingClientRect().bottom > end);
+  for (const item of overflowing) item.setAttribute('hidden', '');
+}
+
 /** @param {State} s */
 export async function lessonsPage(s) {
   if (!s.now.lessons) return el('p', {class: 'muted'}, tr('Only the demo has lessons: run pocketmq demo.'));
@@ -90,24 +99,25 @@ export async function lessonsPage(s) {
   const {run} = list, problems = el('div', {role: 'alert'}, warning(problem));
   if (!run || !list.inside) return [problems, catalogue(s, list)];
   const last = run.steps.findLast(step => step.state === 'done');
+  const isComplete = last === run.steps.at(-1);
   return [
     problems,
     el('div', {class: 'row lesson-title'}, el('h2', {}, run.lesson.title),
       el('span', {class: 'behind grow'}, run.changed && tr('You have changed this cluster yourself, so results may differ from the explanations.')),
       el('a', {href: `${root}#lessons`}, tr('All lessons')), button(s, tr('Restart lesson'), `lessons/${run.lesson.id}/start`),
         button(s, tr('End lesson'), `lesson-runs/${run.id}/stop`)),
-    el('div', {class: 'lesson'},
+    el('div', {class: 'lesson', 'data-chart': run.lesson.chart},
       el('section', {class: 'card result', role: 'status'}, el('h3', {}, last ? tr('What happened: {0}', last.title) : tr('In this lesson')),
         el('p', {}, last?.result ?? run.lesson.about)),
       stepCard(s, run, list.lessons),
       el('dl', {class: 'card counts'}, counters.map(([key, label, meaning]) =>
         el('div', {class: run.counts[key] > 0 && key, 'data-count': key, title: meaning}, el('dt', {}, label), el('dd', {}, count(run.counts[key])))))),
-    await picture(s, run.hanging),
+    await picture(s, run.hanging, isComplete),
     el('div', {class: 'lesson evidence'},
       run.lesson.chart === 'lag' ? chart(tr('Lag in messages'), s.history.lines('lag'), s.events)
         : chart(tr('Sent per second, by broker group'), s.history.lines('sent'), s.events),
       el('div', {class: 'figures'}, table([tr('Step'), ...run.columns], run.steps.flatMap(step => (step.figures ? [[step.title, ...step.figures]] : [])),
         tr('The figures of each step will appear here.'))),
-      el('div', {class: 'latest', tabindex: 0, role: 'region', 'aria-label': tr('Latest events')}, eventList(s.events.slice(-12)))),
+      el('div', {class: 'latest', role: 'region', 'aria-label': tr('Latest events')}, eventList(s.events.slice(-12)))),
   ];
 }

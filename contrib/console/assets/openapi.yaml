@@ -1223,7 +1223,7 @@ components:
         seq: {type: integer, format: int64}
         time: {type: string, format: date-time}
         node: {type: string}
-        type: {type: string, description: "A type of pocketmq.Event, or one of the console's own, Action and AvoidanceEnded."}
+        type: {type: string, description: "A type of pocketmq.Event, or one of the console's own, Action, AvoidanceEnded and AvoidanceLimited."}
         text: {type: string, description: "One sentence. For a pocketmq.Event, that of eventtext.Sentence."}
         detail: {type: boolean, description: It only accompanies another event.}
         fields: {type: object, additionalProperties: {type: string}}

@@ -53,16 +53,40 @@ const producerKey = p => `${p.name} ${p.group}`;
  */
 const producerName = p => (/@[^#]*$/.test(p.name) ? shortName(p.name) : `${p.group} (${shortName(p.name)})`);
 
-/** @type {(s: State, p: Schemas['Producer']) => Element} */
-function producerCard(s, p) {
+/**
+ * Returns the brokers that a producer avoids in turns, because it may not avoid them all.
+ * @type {(s: State, p: Schemas['Producer']) => Schemas['ProducerBroker'][]}
+ */
+function avoidedInTurns(s, p) {
+  const isolated = p.brokers.filter(b => b.isolation && msUntil(s, b.isolation.until) > 0);
+  const exceedsLimit = isolated.some(b => !b.avoidedUntil);
+  const hasSwapped = isolated.some(b => b.avoidedUntil && b.rate > 0);
+  return exceedsLimit && hasSwapped ? isolated : [];
+}
+
+/** @type {(s: State, p: Schemas['Producer'], b: Schemas['ProducerBroker']) => Element | undefined} */
+function obstacle(s, p, b) {
+  if (avoidedInTurns(s, p).includes(b)) return badge(tr('avoided in turns'), 'warn');
+  if (b.avoidedUntil) return badge(tr('avoided {0} s', count(Math.max(1, msUntil(s, b.avoidedUntil) / 1000))), 'warn');
+  return masterOf(s, b.name)?.writesDisabled ? badge(tr('writes disabled'), 'warn') : undefined;
+}
+
+/** @type {(s: State, p: Schemas['Producer'], hasStopped: boolean) => Element} */
+function producerCard(s, p, hasStopped) {
+  /** @param {Schemas['ProducerBroker']} b */
+  const row = b => {
+    const mark = obstacle(s, p, b);
+    const line = mark ? 'warn' : 'c0';
+    return el('div', {class: 'share', 'data-to': b.name, 'data-rate': b.rate.toFixed(1), 'data-line': isCut(s, b.name, p.name) ? 'cut' : line},
+      el('span', {}, b.name),
+      !hasStopped && [mark ?? bar(tr('share of {0}', b.name), b.share, 1), el('b', {class: 'number'}, percent(b.share))]);
+  };
+  const showsTotals = p.rate === 0 && p.brokers.some(b => b.share > 0);
+  const activity = showsTotals ? tr('idle; shares of all sends') : `${count(p.rate)}/s`;
   return el('div', {class: 'node', 'data-key': `producer ${shortName(p.name)}`},
     el('div', {class: 'row'}, choice(s, 'producer', producerKey(p), producerName(p)),
-      el('span', {class: 'muted'}, `${count(p.rate)}/s`)),
-    p.brokers.map(b => el('div', {class: 'share', 'data-to': b.name, 'data-rate': b.rate.toFixed(1), 'data-line': isCut(s, b.name, p.name) ? 'cut' : b.avoidedUntil ?? masterOf(s, b.name)?.writesDisabled ? 'warn' : 'c0'},
-      el('span', {}, b.name),
-      b.avoidedUntil ? badge(tr('avoided {0} s', count(Math.max(1, msUntil(s, b.avoidedUntil) / 1000))), 'warn')
-        : masterOf(s, b.name)?.writesDisabled ? badge(tr('writes disabled'), 'warn') : bar(tr('share of {0}', b.name), b.share, 1),
-      el('b', {class: 'number'}, percent(b.share)))));
+      el('span', {class: 'muted'}, hasStopped ? tr('has finished sending') : activity)),
+    p.brokers.map(row));
 }
 
 /** @type {(s: State, f: Schemas['FaultTolerance'], b: Schemas['ProducerBroker']) => string[]} */
@@ -136,6 +160,7 @@ function brokerRow(s, b) {
   /** @type {(from: Schemas['Broker'], to: Schemas['Broker']) => boolean} */
   const cuts = (from, to) => from.cutFrom?.some(other => other === `${to.group}/${to.id}` || other === '*' && !to.cutFrom?.includes('*')) ?? false;
   const apart = b.role === 'slave' && master !== undefined && (cuts(b, master) || cuts(master, b));
+  const isIneligible = b.role === 'slave' && r?.inSync === false && s.now.leases.some(l => l.group === b.group);
   let detail = '';
   if (b.role === 'master') detail = !b.writable && !b.writesDisabled && !b.replaced ? tr('accepts no sends') : b.epoch > 0 ? tr('epoch {0}', b.epoch) : '';
   else if (b.role && !r) detail = tr('no master');
@@ -147,10 +172,10 @@ function brokerRow(s, b) {
     (other === '*' ? tr('every other node') : shortName(other)));
   const delay = b.delayMs ? {body: {duration: '0s'}, done: tr('{0} is no longer slowed down.', name)}
     : {body: {duration: '800ms'}, done: tr('{0} was slowed down by 800 ms per send.', name)};
-  return el('div', {class: `row replica ${b.state}`, 'data-key': name, title: [b.addr, b.problem].filter(Boolean).join('\n')},
+  return el('div', {class: `row replica ${b.state}`, 'data-key': name, title: [b.addr, b.problem && tr('Problem: {0}', b.problem)].filter(Boolean).join('\n')},
     el('b', {}, name), b.role && badge(roleOf(b) ?? '', b.replaced ? 'warn' : b.role), b.state !== 'running' && badge(stateOf(b.state) ?? '', 'bad'),
       b.delayMs > 0 && badge(`+${count(b.delayMs)} ms`, 'warn'),
-    b.writesDisabled && badge(tr('writes disabled'), 'warn'),
+    b.writesDisabled && badge(tr('writes disabled'), 'warn'), isIneligible && badge(tr('not electable'), 'bad'),
     el('span', {class: r && (apart || r.lagMs >= 1000 || !r.inSync) ? 'behind' : 'muted'}, detail), el('span', {class: 'grow'}),
     el('span', {class: 'row', 'data-key': 'controls'},
       (b.delayMs > 0 || b.role === 'master') && action(s, b.delayMs ? tr('Speed up') : tr('Slow down'), `${path}/delay`, {...delay, key: 'delay'}),
@@ -189,13 +214,22 @@ function leaseRow(lease) {
 /** @param {Schemas['Group']} g */
 const ownQueues = g => g.queues.filter(q => !q.topic.startsWith('%RETRY%'));
 
-/** @type {(queues: Schemas['GroupQueue'][], name: (q: Schemas['GroupQueue']) => string, kind: (q: Schemas['GroupQueue']) => string) => import('./dom.js').Child} */
-const chips = (queues, name, kind) => [
-  queues.slice(0, most.queues).map(q => el('span',
-    {class: `queue ${kind(q)}`, title: tr('{0}: {1}, lag {2}', `${q.topic} ${queueName(q)}`, q.owners.join(', ') || tr('no owner'), count(q.lag))},
-    name(q), q.lag > 0 && [` · ${tr('lag')} `, el('b', {}, count(q.lag))])),
-  more(queues.length - most.queues),
-];
+/**
+ * @param {Schemas['Group']} g
+ * @param {Schemas['GroupQueue'][]} queues
+ * @param {(q: Schemas['GroupQueue']) => string} name
+ * @param {(q: Schemas['GroupQueue']) => string} kind
+ */
+function chips(g, queues, name, kind) {
+  /** @param {Schemas['GroupQueue']} q */
+  const chip = q => {
+    const isContested = q.owners.length > 1 && q.queue >= 0 && !g.broadcasting;
+    const title = tr('{0}: {1}, lag {2}', `${q.topic} ${queueName(q)}`, q.owners.join(', ') || tr('no owner'), count(q.lag));
+    return el('span', {class: `queue ${isContested ? 'contested' : kind(q)}`, title},
+      name(q), isContested && ` · ${tr('{0} owners', q.owners.length)}`, q.lag > 0 && [` · ${tr('lag')} `, el('b', {}, count(q.lag))]);
+  };
+  return [queues.slice(0, most.queues).map(chip), more(queues.length - most.queues)];
+}
 
 /**
  * Reports whether a group reads with POP. Its members then share the queues, and own none.
@@ -227,8 +261,8 @@ function brokerGroupCard(s, name, members, reader) {
     el('div', {class: 'row'}, el('b', {}, name), el('span', {class: 'muted'}, `${count(s.history.latest('sent', name))}/s`), members.length > 1 && replicationMode(s, name),
       el('span', {class: 'grow'}), lease && leaseRow(lease)),
     members.map(b => brokerRow(s, b)),
-    reader && queues.length > 0 && el('div', {class: 'row'}, el('span', {class: 'muted'}, tr('queues of {0}', reader.name)),
-      chips(queues, q => `${q.topic} ${q.queue < 0 ? 'lite' : q.queue}`, q => (shared ? '' : colorOf(reader, q.owners[0])))));
+    reader && queues.length > 0 && el('div', {class: 'row queues'}, el('span', {class: 'muted'}, tr('queues of {0}', reader.name)),
+      chips(reader, queues, q => `${q.topic} ${q.queue < 0 ? 'lite' : q.queue}`, q => (shared ? '' : colorOf(reader, q.owners[0])))));
 }
 
 /** @type {Map<string, {offsets: string, since: number, seen: number}>} by group and member */
@@ -269,7 +303,7 @@ export function ownership(s, g, limit = Infinity, hanging = []) {
       el('span', {class: `legend ${kind}`, title: name}, shortName(name)),
       el('div', {class: 'row'}, trouble && badge(trouble, 'warn'),
         held.length === 0 && el('span', {class: 'muted'}, shared ? tr('pops from any queue') : tr('no queue')),
-        chips(held, q => (topics.size > 1 ? `${q.topic} ` : '') + queueName(q), () => kind)));
+        chips(g, held, q => (topics.size > 1 ? `${q.topic} ` : '') + queueName(q), () => kind)));
   };
   const unowned = queues.filter(q => q.owners.length === 0);
   return el('div', {class: 'node', 'data-key': g.name},
@@ -287,10 +321,16 @@ export function ownership(s, g, limit = Infinity, hanging = []) {
 
 /**
  * Explains why lag can grow on a healthy broker.
+ * @param {State} s
  * @param {Schemas['Producer']} p
  */
-function diversion(p) {
+function diversion(s, p) {
   const avoided = p.brokers.filter(b => b.avoidedUntil).map(b => b.name), used = p.brokers.filter(b => !b.avoidedUntil && b.rate > 0).map(b => b.name);
+  const turns = avoidedInTurns(s, p).map(b => b.name);
+  if (turns.length > 0) {
+    return el('p', {class: 'diversion behind'},
+      tr('{0} cannot avoid {1} together, so each gets some sends. At this moment it avoids {2}.', producerName(p), turns.join(', '), avoided.join(', ')));
+  }
   return avoided.length > 0 && used.length > 0 && el('p', {class: 'diversion behind'},
     tr('{0} avoids {1} and sends that share to {2}.', producerName(p), avoided.join(', '), used.join(', ')), ' ',
     tr('Lag grows there if the consumers of those queues cannot handle the extra messages.'));
@@ -300,8 +340,9 @@ function diversion(p) {
  * Returns the picture. drawTraffic adds its lines once it is in the document.
  * @param {State} s
  * @param {string[]} [hanging] the consumers whose handler is known to hang
+ * @param {boolean} [hasStopped] the producers send no more, so they have no shares
  */
-export async function picture(s, hanging) {
+export async function picture(s, hanging, hasStopped = false) {
   // The order of magnitude decides, so that the selection does not change with every sample.
   /** @param {number} n */
   const magnitude = n => Math.ceil(Math.log10(1 + n));
@@ -315,11 +356,11 @@ export async function picture(s, hanging) {
   return [
     el('div', {class: 'picture'},
       el('div', {},
-        column(tr('Producers'), producers.map(p => producerCard(s, p)), more(s.now.producers.length - producers.length),
+        column(tr('Producers'), producers.map(p => producerCard(s, p, hasStopped)), more(s.now.producers.length - producers.length),
           el('span', {class: 'muted'}, producers.length === 0 ? tr('None is connected.') : !selected && tr('Select one for its fault table.'))),
         column(tr('Name servers'), s.now.nameServers.map((n, i) => nameServerCard(s, n, i)))),
       column(tr('Broker groups'), [...Map.groupBy(s.now.brokers, b => b.group)].map(([name, members]) => brokerGroupCard(s, name, members, reader)),
-        producers.map(diversion)),
+        producers.map(p => diversion(s, p))),
       column(tr('Consumers'), groups.map(g => ownership(s, g, g === reader ? most.members : most.otherMembers, hanging)),
         s.now.groups.length === 0 && el('span', {class: 'muted'}, tr('No consumer group yet.')),
         s.now.groups.length > groups.length && el('a', {href: '#groups'}, tr('All {0} groups', count(s.now.groups.length)))),

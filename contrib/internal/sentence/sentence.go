@@ -20,7 +20,10 @@ func Of(event pocketmq.Event) i18n.Text {
 	case pocketmq.SlaveConnected:
 		return say("%s began to replicate to slave %d, whose log matches up to position %d.", e.Node, e.ID, e.Position)
 	case pocketmq.SlaveDisconnected:
-		return say("%s stopped replicating to %s%s.", e.Node, cmp.Or(sayIf(e.ID >= 0, "slave %d", e.ID), i18n.Verbatim(e.Addr)), linkCause(e.Err))
+		if e.ID < 0 {
+			return say("%s stopped replicating to %s%s.", e.Node, e.Addr, linkCause(e.Err))
+		}
+		return say("%s stopped replicating to slave %d%s.", e.Node, e.ID, linkCause(e.Err))
 	case pocketmq.MasterFollowed:
 		return say("%s follows member %d as its master in epoch %d, and copies the log after position %d.", e.Node, e.ID, e.Epoch, e.Position)
 	case pocketmq.MasterLost:
@@ -29,7 +32,8 @@ func Of(event pocketmq.Event) i18n.Text {
 		return say("%s began an election for epoch %d, because the master %s/%d %s.",
 			e.Node, e.Epoch, e.Broker, e.ID, cmp.Or(sayIf(e.Expired, "let its lease run out"), say("stepped down or restarted")))
 	case pocketmq.Elected:
-		return say("%s was elected master for epoch %d, so it now takes the sends of its broker group.", e.Node, e.Epoch)
+		return say("%s was elected master for epoch %d, so it now takes the sends of its broker group.%s", e.Node, e.Epoch,
+			sayIf(e.Epoch > 1, " Unless an operator chooses, the in-sync replica with the longest log wins."))
 	case pocketmq.UncleanElection:
 		return say("%s made %s/%d master for epoch %d although it was not in sync, so acknowledged messages may be lost.", e.Node, e.Broker, e.ID, e.Epoch)
 	case pocketmq.Truncated:

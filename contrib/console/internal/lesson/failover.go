@@ -22,9 +22,11 @@ func failover() Lesson {
 	return Lesson{
 		ID: "failover", Title: say("A master is killed or partitioned"), Chart: "sent",
 		About: say("One broker group replicates asynchronously and one synchronously. Both elect a new master. " +
-			"Compare what each failover costs. After each, the producer pauses until the consumer has read everything, to count what is lost."),
+			"Compare what each failover costs, and see which replica may become master. " +
+			"After each, the producer pauses until the consumer has read everything, to count what is lost."),
 		Conclusion: say("With asynchronous replication a failover can lose acknowledged messages, and the producer does not notice. " +
-			"With synchronous replication sends wait or fail instead, so the producer can repeat them."),
+			"With synchronous replication sends wait or fail instead, so the producer can repeat them. " +
+			"Only a replica in the in-sync set may become master, and among those the longest log wins."),
 		columns: []i18n.Text{say("Lost"), say("Duplicated"), say("Slow sends"), say("Failed sends")},
 		cluster: pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{
@@ -36,24 +38,22 @@ func failover() Lesson {
 				HARedial: 500 * time.Millisecond, HAHeartbeat: time.Second, SlaveSync: time.Second},
 		},
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
-			strike := func(name string, how func(context.Context, *pocketmq.Broker) error) func(context.Context) (outcome, error) {
-				return func(ctx context.Context) (outcome, error) { return r.replaceMaster(ctx, name, how) }
-			}
-			return []step{
+			steps := []step{
 				{say("Kill, asynchronous"), say("This master acknowledges a send before its slaves have it. "+
 					"Its slaves and the consumer will fall %s behind, and then it dies. Watch the slaves' lag, the lease, and the count of lost messages.",
-					duration(stallTime)), say("Kill the master of %s", asyncGroup), strike(asyncGroup, r.kill)},
+					duration(stallTime)), say("Kill the master of %s", asyncGroup), r.strike(asyncGroup, r.kill)},
 				{say("Kill, synchronous"), say("The same happens to a master that acknowledges a send only when its slaves have it. " +
 					"While they are behind, sends wait, and are retried or fail. Watch the lost messages and the failed sends."),
-					say("Kill the master of %s", syncGroup), strike(syncGroup, r.kill)},
+					say("Kill the master of %s", syncGroup), r.strike(syncGroup, r.kill)},
 				{say("Partition, asynchronous"), say("The master will reach only the producer. It acknowledges sends until its lease runs out, " +
 					"and discards them when it returns as a slave. Watch the waiting messages become lost ones."),
-					say("Cut off the master of %s", asyncGroup), strike(asyncGroup, r.partition)},
+					say("Cut off the master of %s", asyncGroup), r.strike(asyncGroup, r.partition)},
 				{say("Partition, synchronous"),
 					say("This master cannot acknowledge anything without its slaves, so the producer knows which messages to send again. " +
 						"Watch the lost messages and the failed sends."),
-					say("Cut off the master of %s", syncGroup), strike(syncGroup, r.partition)},
-			}, r.join(ctx, "anna", pocketmq.ConsumerConfig{})
+					say("Cut off the master of %s", syncGroup), r.strike(syncGroup, r.partition)},
+			}
+			return append(steps, r.electionSteps()...), r.join(ctx, "anna", pocketmq.ConsumerConfig{})
 		},
 	}
 }
@@ -85,6 +85,10 @@ func (r *Run) kill(ctx context.Context, master *pocketmq.Broker) error {
 	if err := node.Sleep(ctx, stallTime); err != nil || !master.Metrics().Running {
 		return err
 	}
+	return r.killNow(ctx, master)
+}
+
+func (r *Run) killNow(_ context.Context, master *pocketmq.Broker) error {
 	return r.cfg.Act(say("%s was killed.", nodeName(master.Name(), master.ID())), func() error { return r.Cluster.Kill(master.Name(), master.ID()) })
 }
 
@@ -93,13 +97,24 @@ func (r *Run) partition(_ context.Context, master *pocketmq.Broker) error {
 	return nil
 }
 
-// replaceMaster fails a group's master, waits for the election, restores the group and counts the cost.
-func (r *Run) replaceMaster(ctx context.Context, name string, strike func(context.Context, *pocketmq.Broker) error) (outcome, error) {
-	defer r.silent.Store(false)
-	old, err := r.Cluster.WaitInSync(ctx, name)
-	if err != nil {
-		return outcome{}, err
+// failure makes a master lose its lease.
+type failure func(context.Context, *pocketmq.Broker) error
+
+// strike returns a step that replaces a group's master once its slaves are in sync.
+func (r *Run) strike(name string, how failure) func(context.Context) (outcome, error) {
+	return func(ctx context.Context) (outcome, error) {
+		master, err := r.Cluster.WaitInSync(ctx, name)
+		if err != nil {
+			return outcome{}, err
+		}
+		return r.replaceMaster(ctx, master, how)
 	}
+}
+
+// replaceMaster fails a group's master, waits for the election, restores the group and counts the cost.
+func (r *Run) replaceMaster(ctx context.Context, old *pocketmq.Broker, strike failure) (outcome, error) {
+	defer r.silent.Store(false)
+	name, replicas := old.Name(), old.Status().Slaves
 	from, before, epoch := r.ledger.next(), r.total(), old.Status().Epoch
 	heal := sync.OnceFunc(r.healLinks)
 	defer heal()
@@ -108,13 +123,22 @@ func (r *Run) replaceMaster(ctx context.Context, name string, strike func(contex
 	}
 	struck := time.Now()
 	var elected *pocketmq.Broker
+	candidates := r.candidates(name, replicas)
 	if err := until(ctx, name+" has a new master", func() bool {
+		latest := r.candidates(name, replicas)
+		lease, _ := r.Cluster.Lease(name) // without a controller there is no election
+		isBeforeElection := lease.Epoch == epoch && !lease.Electing
+		if isBeforeElection {
+			candidates = latest
+		}
 		elected = r.Cluster.Master(name)
 		return elected != nil && elected.Status().Epoch > epoch && elected.Status().Writable
 	}); err != nil {
 		return outcome{}, err
 	}
 	took := time.Since(struck)
+	reason := whyElected(nodeName(name, elected.ID()), candidates)
+	r.note(reason)
 	_ = node.Sleep(ctx, time.Second) // for the learner to see the new master; the next calls report the end of ctx
 	heal()
 	if !r.Cluster.Broker(name, old.ID()).Metrics().Running {
@@ -125,11 +149,11 @@ func (r *Run) replaceMaster(ctx context.Context, name string, strike func(contex
 	if _, err := r.Cluster.WaitInSync(ctx, name); err != nil {
 		return outcome{}, err
 	}
-	err = r.drain(ctx)
+	err := r.drain(ctx)
 	t, after := r.ledger.tally(r.ledger.since(from)), r.total()
 	lost, duplicated := after.Lost-before.Lost, after.Duplicated-before.Duplicated // also of messages sent just before the step
-	return report("%s took over after %s. Of %s, %d never reached the consumer. "+
+	return report("%s took over after %s. %s Of %s, %d never reached the consumer. "+
 		"Sends that were slow: %d. Sends that failed: %d. Duplicates: %d. %s is back as a slave.",
-		nodeName(name, elected.ID()), duration(took), some(t.Sent, "%d acknowledged messages"), lost,
+		nodeName(name, elected.ID()), duration(took), reason, some(t.Sent, "%d acknowledged messages"), lost,
 		t.slow, t.Failed, duplicated, nodeName(name, old.ID())).with(lost, duplicated, t.slow, t.Failed), err
 }

@@ -3,6 +3,8 @@ package lesson
 import (
 	"sync"
 	"time"
+
+	"github.com/pocketmq/pocketmq"
 )
 
 // Counts are the totals of some messages. Each sent one is delivered, waiting or lost. A message
@@ -28,6 +30,10 @@ type entry struct {
 	deliveries int
 	failed     bool
 	lost       bool // unless it is delivered later
+
+	// Set by Run.handlerOf.
+	handledBy []string // distinct consumers
+	queue     pocketmq.MessageQueue
 }
 
 // span is the messages from one number up to, but not including, another.

@@ -49,8 +49,9 @@ type Run struct {
 	tasks     *node.Tasks
 	closeErr  error // valid after tasks
 
-	mu    sync.Mutex // guards state
-	state []Step
+	mu      sync.Mutex // guards the fields below
+	state   []Step
+	started map[string]*pocketmq.Consumer // the latest of each client ID
 }
 
 // Step is the state of one step.
@@ -74,6 +75,7 @@ type Progress struct {
 // Start starts the lesson's cluster and traffic. ctx limits only the start.
 func (l Lesson) Start(ctx context.Context, cfg Config) (_ *Run, err error) {
 	r := &Run{Lesson: l, cfg: cfg, consumers: make(map[string]*pocketmq.Consumer), begin: make(chan int, 1)}
+	r.started = make(map[string]*pocketmq.Consumer)
 	c := l.cluster
 	c.Name, c.Logger, c.OnEvent = "Lesson", cfg.Logger, cfg.OnEvent
 	// Shorter than RocketMQ's, so that a step takes seconds.
@@ -135,6 +137,17 @@ func (r *Run) Progress(c i18n.Catalog) Progress {
 	return p
 }
 
+// Assignment returns the queues that a consumer itself holds, or false if the lesson has not started it.
+func (r *Run) Assignment(clientID string) ([]pocketmq.MessageQueue, bool) {
+	r.mu.Lock()
+	consumer := r.started[clientID]
+	r.mu.Unlock()
+	if consumer == nil {
+		return nil, false
+	}
+	return consumer.Assignment(), true
+}
+
 // Take begins a step, counted from 1, and returns at once. Repeating it has no effect.
 func (r *Run) Take(number int) error {
 	r.mu.Lock()
@@ -150,6 +163,11 @@ func (r *Run) Take(number int) error {
 		r.begin <- number - 1 // never blocks: one step runs at a time
 	}
 	return nil
+}
+
+// note adds a sentence to the events.
+func (r *Run) note(sentence i18n.Text) {
+	_ = r.cfg.Act(sentence, func() error { return nil }) // it returns the action's error
 }
 
 func (r *Run) takeSteps(ctx context.Context) {

@@ -3,6 +3,7 @@ package lesson
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
@@ -32,8 +33,8 @@ func slowBroker() Lesson {
 			limited.NotAvailable = []time.Duration{avoidFor}
 			unlimited := limited
 			unlimited.MaxIsolated = 0
-			// set configures the producer and slows down the first brokers. It measures once the producer has noticed.
-			set := func(cfg fault.Config, slow int) func(context.Context) (outcome, error) {
+			// set slows down the first brokers, and configures the producer unless cfg is nil. It measures once the producer has noticed.
+			set := func(cfg *fault.Config, slow int) func(context.Context) (outcome, error) {
 				return func(ctx context.Context) (outcome, error) {
 					for i, name := range brokers {
 						if i < slow {
@@ -42,7 +43,8 @@ func slowBroker() Lesson {
 							r.cfg.Delay(r.Cluster, name+"/0", 0)
 						}
 					}
-					if err := r.producer.SetFault(cfg); err != nil {
+					err := r.setFault(cfg)
+					if err != nil {
 						return outcome{}, err
 					}
 					if err := node.Sleep(ctx, noticeTime); err != nil {
@@ -56,21 +58,29 @@ func slowBroker() Lesson {
 			}
 			return []step{
 				{say("No fault tolerance"), say("The producer takes the queues in turn, however long a send takes. broker-a will add %s to each. "+
-					"Watch its share of the sends.", duration(slowDelay)), say("Slow down broker-a"), set(fault.Config{}, 1)},
+					"Watch its share of the sends.", duration(slowDelay)), say("Slow down broker-a"), set(nil, 1)},
 				{say("Fault tolerance"), say("After a send of %s or more, the producer will avoid that broker for %s and then try it again. "+
 					"Watch the share leave broker-a. Select shop for its fault table. "+
 					"The measurement begins after %s, so it omits the slow sends that trigger the rule.",
 					duration(limited.LatencyMax[0]), duration(avoidFor), duration(noticeTime)),
-					say("Turn fault tolerance on"), set(limited, 1)},
+					say("Turn fault tolerance on"), set(&limited, 1)},
 				{say("Two slow, 30%% limit"), say("The producer avoids at most 30%% of the brokers, here one of four, so that the rest is not overloaded. " +
-					"Watch the two slow brokers take turns."), say("Slow down broker-b too"), set(limited, 2)},
+					"It avoids the one that was slow last, so the two swap about once a second. Watch both keep a part of their share."),
+					say("Slow down broker-b too"), set(nil, 2)},
 				{say("Two slow, no limit"), say("RocketMQ has no such limit. " +
-					"Both slow brokers will be avoided, so sends are fast, but watch the load on the other two."), say("Remove the limit"), set(unlimited, 2)},
+					"Both slow brokers will be avoided, so sends are fast, but watch the load on the other two."), say("Remove the limit"), set(&unlimited, 2)},
 				{say("Recovery"), say("The producer is not notified that a broker is fast again. Watch the shares return as each avoidance runs out."),
-					say("Speed both up"), set(unlimited, 0)},
+					say("Speed both up"), set(nil, 0)},
 			}, r.join(ctx, "anna", pocketmq.ConsumerConfig{})
 		},
 	}
+}
+
+func (r *Run) setFault(cfg *fault.Config) error {
+	if cfg == nil {
+		return nil
+	}
+	return r.cfg.Act(say("shop got new fault tolerance settings, which clears its fault table."), func() error { return r.producer.SetFault(*cfg) })
 }
 
 func (r *Run) avoided() (brokers []string) {
@@ -82,15 +92,41 @@ func (r *Run) avoided() (brokers []string) {
 	return brokers
 }
 
+// watchAvoidance describes which brokers the producer avoids during the next window.
+func (r *Run) watchAvoidance(ctx context.Context) (i18n.Text, error) {
+	var ever []string
+	atOnce := 0
+	end := time.Now().Add(window)
+	err := until(ctx, "the measurement has ended", func() bool {
+		now := r.avoided()
+		ever = append(ever, now...)
+		atOnce = max(atOnce, len(now))
+		return !time.Now().Before(end)
+	})
+	ever = slices.Compact(slices.Sorted(slices.Values(ever)))
+	switch len(ever) {
+	case 0:
+		return say("The producer avoided no broker."), err
+	case atOnce:
+		return say("The producer avoided %s. It tries again after %s, so a share returns briefly.", i18n.List(ever), duration(avoidFor)), err
+	}
+	return say("The producer avoided %s in turns, %d at a time.", i18n.List(ever), atOnce), err
+}
+
 // shares measures where sends go, and how long they take.
 func (r *Run) shares(ctx context.Context, brokers []string) (outcome, error) {
-	t, err := r.measure(ctx)
+	from := r.ledger.next()
+	avoidance, err := r.watchAvoidance(ctx)
+	if err != nil {
+		return outcome{}, err
+	}
+	t, err := r.results(ctx, r.ledger.since(from))
 	var shares []string
 	top := 0
 	for _, name := range brokers {
 		shares, top = append(shares, fmt.Sprintf("%s %d%%", name, t.percent(name))), max(top, t.percent(name))
 	}
-	return report("Once the change had taken effect, of %s, %d took %s or more, and the mean was %d ms. The shares were %s. The producer avoids %s now.",
+	return report("Once the change had taken effect, of %s, %d took %s or more, and the mean was %d ms. The shares were %s. %s",
 		some(t.sends(), "%d sends"), t.slow, duration(slowSend), t.meanMs(), i18n.List(shares),
-		some(len(r.avoided()), "%d brokers")).with(100*t.slow/max(t.sends(), 1), t.meanMs(), top), err
+		avoidance).with(100*t.slow/max(t.sends(), 1), t.meanMs(), top), err
 }

@@ -22,9 +22,11 @@ const (
 func strategies() Lesson {
 	return Lesson{
 		ID: "strategies", Title: say("Consumers join and leave"), Chart: "lag",
-		About: say("Each consumer computes its own share of the queues. Compare how many queues each allocation strategy moves."),
+		About: say("Each consumer computes its own share of the queues. Compare how many queues each allocation strategy moves. " +
+			"Then see how two consumers come to own one queue."),
 		Conclusion: say("A strategy trades even shares against few moves. When a queue moves, its new owner starts at the committed " +
-			"offset and may repeat messages. MACHINE_ROOM is left out: it needs brokers named room@broker, which PocketMQ refuses."),
+			"offset and may repeat messages. Until all consumers know of a change, a queue can have two owners. " +
+			"MACHINE_ROOM is left out: it needs brokers named room@broker, which PocketMQ refuses."),
 		columns: []i18n.Text{say("Moved at join"), say("Moved at leave"), say("Largest share"), say("Duplicated")},
 		cluster: pocketmq.ClusterConfig{Groups: brokerGroups("broker-a", "broker-b"), Topics: map[string]int{topic: queuesPerBroker}},
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
@@ -36,7 +38,7 @@ func strategies() Lesson {
 				return say("The producer first pauses while the group restarts with anna, bert and carla. %s", watch)
 			}
 			_, err := t.change(ctx, nil, "anna", "bert", "carla")
-			return []step{
+			steps := []step{
 				round("AVG", say("The default strategy gives each consumer a block of neighbouring queues. "+
 					"Watch the colours of the queues: blocks shift, so queues also move between consumers that stay."), t.strategy),
 				round("AVG_BY_CIRCLE", again(say("This strategy assigns the queues round-robin. "+
@@ -52,7 +54,9 @@ func strategies() Lesson {
 					fixedList),
 				{say("The absent consumer returns"), say("anna's queues have no owner, and their messages wait at the broker. " +
 					"Watch the count of waiting messages when she returns."), say("Start anna"), t.complete},
-			}, err
+			}
+			late := &overlap{team: t}
+			return append(steps, late.steps()...), err
 		},
 	}
 }
@@ -146,22 +150,32 @@ func (o owners) moved(to owners, member string) (all, others int) {
 	return all, others
 }
 
-func (t *team) round(ctx context.Context, s strategyOf) (outcome, error) {
+// restart returns the queues of anna, bert and carla under a strategy.
+func (t *team) restart(ctx context.Context, s strategyOf) (owners, error) {
 	var leaving, joining []string
 	if t.used {
 		leaving, joining = members(), members()[:3]
 		defer t.silent.Store(false)
 		if err := t.drain(ctx); err != nil { // so that the restart causes no duplicates
-			return outcome{}, err
+			return nil, err
 		}
 	}
 	t.strategy, t.used = s, true
 	three, err := t.change(ctx, leaving, joining...)
 	if err != nil {
-		return outcome{}, err
+		return nil, err
 	}
-	if t.silent.Store(false); leaving != nil {
-		_ = node.Sleep(ctx, dwell) // the next call reports the end of ctx
+	t.silent.Store(false)
+	if leaving != nil {
+		err = node.Sleep(ctx, dwell)
+	}
+	return three, err
+}
+
+func (t *team) round(ctx context.Context, s strategyOf) (outcome, error) {
+	three, err := t.restart(ctx, s)
+	if err != nil {
+		return outcome{}, err
 	}
 	four, err := t.change(ctx, nil, "dora")
 	if err != nil {

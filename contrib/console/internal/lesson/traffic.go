@@ -3,6 +3,7 @@ package lesson
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -53,17 +54,39 @@ func (r *Run) handle(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 	return nil
 }
 
-// join starts a member of the consumer group. A nil cfg.Handler is r.handle.
+// handlerOf returns handle for one consumer. It also records who has handled a message.
+func (r *Run) handlerOf(name string) func(context.Context, []*pocketmq.MessageExt) error {
+	return func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+		err := r.handle(ctx, msgs)
+		n, unnumbered := strconv.Atoi(msgs[0].Properties[numberProperty])
+		if err != nil || unnumbered != nil {
+			return err
+		}
+		r.ledger.update(n, func(e *entry) {
+			e.queue = msgs[0].Queue
+			if !slices.Contains(e.handledBy, name) {
+				e.handledBy = append(e.handledBy, name)
+			}
+		})
+		return nil
+	}
+}
+
+// join starts a member of the consumer group. A nil cfg.Handler is r.handlerOf(name).
 func (r *Run) join(ctx context.Context, name string, cfg pocketmq.ConsumerConfig) error {
 	cfg.Group, cfg.InstanceName, cfg.From, cfg.Subscriptions = group, name, pocketmq.FromFirstOffset, map[string]pocketmq.Filter{topic: {}}
 	if cfg.Handler == nil {
-		cfg.Handler = r.handle
+		cfg.Handler = r.handlerOf(name)
 	}
 	c, err := r.Cluster.StartConsumer(ctx, cfg)
-	if err == nil {
-		r.consumers[name] = c
+	if err != nil {
+		return err
 	}
-	return err
+	r.consumers[name] = c
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.started[c.ClientID()] = c
+	return nil
 }
 
 // leave shuts members down gracefully.
