@@ -163,11 +163,12 @@ func TestDocsNameWhatExists(t *testing.T) {
 			}
 		}
 	}
-	rows := regexp.MustCompile("(?m)^\\|[^|\n]+\\|([^|\n]+)\\| `([^`\n]+)` \\|$").FindAllStringSubmatch(pages["docs/glossary.md"], -1)
+	rows := regexp.MustCompile("(?m)^\\|[^|\n]+\\|([^|\n]+)\\|([^|\n]+)\\| `([^`\n]+)` \\|$").FindAllStringSubmatch(pages["docs/glossary.md"], -1)
 	assert.Greater(t, len(rows), 60)
 	for _, row := range rows {
-		assert.NotEmpty(t, strings.TrimSpace(row[1]), "the Chinese for %s", row[2])
-		assert.NotEmpty(t, declaredIn(all, row[2]), "the declaration of %s", row[2])
+		assert.NotEmpty(t, strings.TrimSpace(row[1]), "the meaning of %s", row[3])
+		assert.NotEmpty(t, strings.TrimSpace(row[2]), "the Chinese for %s", row[3])
+		assert.NotEmpty(t, declaredIn(all, row[3]), "the declaration of %s", row[3])
 	}
 }
 
