@@ -121,8 +121,7 @@ func TestFailoverHistories(t *testing.T) {
 	}
 }
 
-// TestFailoverInRealTime is the same on the real scheduler and over TCP, where links
-// are as they are: members are killed, stopped and started, and their disks fail.
+// TestFailoverInRealTime is the same on the real scheduler and over TCP.
 func TestFailoverInRealTime(t *testing.T) {
 	t.Parallel()
 	kinds := slices.DeleteFunc(historyKinds(), func(k historyKind) bool { return !strings.HasPrefix(k.name, *failoverKind) })
