@@ -325,6 +325,8 @@ var allowedImports = map[string]map[string]string{
 		"internal/node": "background tasks and cancellable waits",
 		"protocol":      "the request that a lesson fails",
 		"rebalance":     "the lesson on strategies",
+
+		"contrib/internal/sentence": "the text of a rebalance",
 	},
 	"contrib/console": {
 		"internal/apache":                 "the limit of a consumer group's name",

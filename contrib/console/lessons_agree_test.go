@@ -32,11 +32,11 @@ func claims() []claim {
 	return []claim{
 		{`Queues now: bert (\d+), carla (\d+) and dora (\d+)`,
 			`['anna', 'bert', 'carla', 'dora'].map(n => queues(n)).join() === '0,$1,$2,$3'`, `anna left.*dora joined`},
-		{`No consumer reads (\d+) queue`, `queues('no owner') === $1`, `dora joined`},
+		{`(\d+) queues? with no owner`, `queues('no owner') === $1`, `dora joined`},
 		{`anna's return`, `queues('anna') > 0 && queues('no owner') === 0`, `anna joined`},
 		{`(\w+) and (\w+) both own (\d+) queues`, `queues('$1', '.contested') === $3 && queues('$2', '.contested') === $3`, `$1 and $2 both own $3 queues`},
 		{`Both handled order (\d+) from (\S+)\.`, `has('.contested', '$2') && counted('duplicated') > 0`, `Both handled order $1 from $2`},
-		{`Every queue had one owner`, `all('.contested').length === 0 && queues('no owner') === 0`, `moved from bert to carla`},
+		{`Every queue had one owner`, `all('.contested').length === 0 && queues('no owner') === 0`, `carla [^\n]*released queues`},
 
 		{`bert hangs .* owns (\d+) queues`, `has('.owner', 'handler hangs') && queues('bert') === $1`, `made to hang`},
 		{`bert hangs .* owns no queue`, `has('.owner', 'handler hangs') && queues('bert') === 0`, `made to hang`},
@@ -59,6 +59,7 @@ func claims() []claim {
 		{`(\S+) took over.* (\S+) is back as a slave`, `node('$1', 'epoch') && node('$2', 'in sync')`, `$1 was elected master`},
 		{`(\S+) won([^.]+)`, `node('$1', 'epoch')`, `$1 won$2`},
 		{`([1-9]\d+) never reached`, `counted('lost') >= $1`, `removed the last`},
+		{`exceeds sent by (\d+)`, `counted('delivered') + counted('lost') + counted('waiting') - counted('sent') === $1`, `elect`},
 		{`refused to elect (\S+),`, `node('$1', 'not electable') && all('.replica .bad').length === 1`, `refused to elect $1`},
 
 		{`anna got (\d+) orders and (\d+) duplicates`, `counted('delivered') >= $1 && counted('duplicated') >= $2`, `is delivered twice`},

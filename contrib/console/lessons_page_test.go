@@ -53,7 +53,7 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 			{round, [2]string{}, `Moves between consumers that stayed: 0\.`},
 			{round, [2]string{}, `bert 4, carla 4 and dora 4`},
 			{round, [2]string{}, `bert 3, carla 6 and dora 3`},
-			{round, [2]string{".owner", "no owner"}, `No consumer reads 3 queues`},
+			{round, [2]string{".owner", "no owner"}, `3 queues with no owner`},
 			{"Start anna", [2]string{}, `for [1-9]\d* waiting message`},
 			{"Add dora without telling carla", [2]string{}, `carla and dora both own 3 queues.* Both handled order`},
 			{"Tell carla", [2]string{}, `Every queue had one owner`},

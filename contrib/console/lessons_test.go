@@ -97,6 +97,17 @@ func (l learner) finish(name string) ([]lessonStep, lesson.Counts) {
 	return run.Steps, c
 }
 
+// mainEvents returns the events that the running lesson shows, one per line and the oldest first.
+func (l learner) mainEvents() string {
+	var list struct{ Events []struct{ Text string } }
+	require.NoError(l, json.Unmarshal(l.do("GET", "/lessons/"+l.run().ID+"/api/events?view=main", "").Body.Bytes(), &list))
+	var lines []string
+	for _, e := range list.Events {
+		lines = append(lines, e.Text)
+	}
+	return strings.Join(lines, "\n")
+}
+
 func TestLessonStrategiesMoveDifferentNumbersOfQueues(t *testing.T) {
 	withLearner(t, func(l learner) {
 		steps, counts := l.finish("strategies")
@@ -112,11 +123,24 @@ func TestLessonStrategiesMoveDifferentNumbersOfQueues(t *testing.T) {
 		assert.Less(l, got["STICKY"][0]+got["STICKY"][1], 12)
 		assert.Greater(l, got["CONSISTENT_HASH"][2], 4, "uneven")
 		assert.Contains(l, steps[2].Result, "consumers that stayed: 0.")
-		assert.Contains(l, steps[5].Result, "No consumer reads 3 queues")
+		assert.Contains(l, steps[5].Result, "3 queues with no owner")
 		require.Len(l, steps, 9)
-		assert.Regexp(l, `carla and dora both own 3 queues.* Both handled order \d+ from broker-b:[345]\..* No consumer reads 2 queues`, steps[7].Result)
+		assert.Regexp(l, `carla and dora both own 3 queues.* Both handled order \d+ from broker-b:[345]\..* 2 queues with no owner`, steps[7].Result)
 		assert.InDelta(l, 40, steps[7].Figures[3], 8, "a quarter of the messages of 4 s")
 		assert.Regexp(l, `Every queue had one owner.* had no duplicate`, steps[8].Result)
+
+		events := l.mainEvents()
+		assert.NotRegexp(l, `moved from .*(bert|carla|dora) left`, events, "only a restart stops them")
+		rounds := strings.Split(events, "has restarted with another strategy")
+		require.Len(l, rounds, 7)
+		assert.Contains(l, rounds[4], "moved from")
+		assert.NotContains(l, rounds[5]+rounds[6], "moved from", "from CONFIG on")
+		twoOwners, oneOwner, _ := strings.Cut(rounds[6], "carla gets the member list again")
+		assert.Regexp(l, `dora .* took queues broker-b:3, broker-b:4 and broker-b:5`, twoOwners)
+		assert.Regexp(l, `bert .* released queues broker-b:0 and broker-b:1`, twoOwners)
+		assert.NotRegexp(l, `carla .* released queue`, twoOwners)
+		assert.Regexp(l, `carla .* took queues broker-b:0 and broker-b:1`, oneOwner)
+		assert.Regexp(l, `carla .* released queues broker-b:3, broker-b:4 and broker-b:5`, oneOwner)
 		assert.Zero(l, counts.Lost+counts.Failed)
 	})
 }
@@ -188,6 +212,9 @@ func TestLessonFailoverLosesMessagesOnlyWithAsynchronousReplication(t *testing.T
 			}
 		}
 		assert.Equal(l, lost, counts.Lost)
+		assert.Regexp(l, `exceeds sent by [1-9]\d*: .* would cause duplicates`, steps[4].Result)
+		assert.Contains(l, steps[6].Result, fmt.Sprintf("exceeds sent by %d:", counts.Delivered+counts.Lost-counts.Sent))
+		assert.NotContains(l, l.mainEvents(), "left the group")
 	})
 }
 

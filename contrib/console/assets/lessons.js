@@ -115,7 +115,7 @@ export async function lessonsPage(s) {
     await picture(s, run.hanging, isComplete),
     el('div', {class: 'lesson evidence'},
       run.lesson.chart === 'lag' ? chart(tr('Lag in messages'), s.history.lines('lag'), s.events)
-        : chart(tr('Sent per second, by broker group'), s.history.lines('sent'), s.events),
+        : chart(tr('Stored per second, by broker group'), s.history.lines('sent'), s.events),
       el('div', {class: 'figures'}, table([tr('Step'), ...run.columns], run.steps.flatMap(step => (step.figures ? [[step.title, ...step.figures]] : [])),
         tr('The figures of each step will appear here.'))),
       el('div', {class: 'latest', role: 'region', 'aria-label': tr('Latest events')}, eventList(s.events.slice(-12)))),

@@ -186,16 +186,28 @@ function brokerRow(s, b) {
 /** @type {Map<string, string | undefined>} each broker group's setting brokerRole */
 const roles = new Map();
 
+/** How long the picture waits for a role that it does not know yet. */
+const roleWaitMs = 300;
+
 /**
- * Reports whether a master waits for its slaves. The page does not wait for the setting.
- * @type {(s: State, group: string) => Element | undefined}
+ * Updates the role of a broker group that has slaves. It waits briefly for the first response, so that a new page has its badges.
+ * @type {(s: State, group: string) => Promise<void>}
  */
-function replicationMode(s, group) {
+async function loadRole(s, group) {
   const master = masterOf(s, group);
-  if (master?.state === 'running') {
-    /** @type {Promise<Schemas['BrokerSettings']>} */ (cached(`brokers/${encodeURIComponent(group)}/${master.id}/settings`))
-      .then(({settings}) => roles.set(group, settings.brokerRole), () => undefined);
-  }
+  if (master?.state !== 'running' || !s.now.brokers.some(b => b.group === group && b !== master)) return;
+  const loaded = /** @type {Promise<Schemas['BrokerSettings']>} */ (cached(`brokers/${encodeURIComponent(group)}/${master.id}/settings`))
+    .then(({settings}) => roles.set(group, settings.brokerRole), () => undefined);
+  if (roles.has(group)) return;
+  roles.set(group, undefined);
+  await Promise.race([loaded, new Promise(resolve => void setTimeout(resolve, roleWaitMs))]);
+}
+
+/**
+ * Reports whether a master waits for its slaves.
+ * @param {string} group
+ */
+function replicationMode(group) {
   const mode = {
     SYNC_MASTER: [tr('synchronous replication'), tr('The master waits for a slave before it acknowledges a send.')],
     ASYNC_MASTER: [tr('asynchronous replication'), tr('The master waits for no slave before it acknowledges a send.')],
@@ -258,8 +270,8 @@ function brokerGroupCard(s, name, members, reader) {
   const lease = s.now.leases.find(l => l.group === name), queues = reader ? ownQueues(reader).filter(q => q.broker === name) : [];
   const serves = members.some(b => b.role === 'master' && (b.writable || b.writesDisabled) && b.state === 'running'), shared = reader && pops(s, reader);
   return el('div', {class: `node ${serves ? '' : 'stopped'}`, 'data-broker': name},
-    el('div', {class: 'row'}, el('b', {}, name), el('span', {class: 'muted'}, `${count(s.history.latest('sent', name))}/s`), members.length > 1 && replicationMode(s, name),
-      el('span', {class: 'grow'}), lease && leaseRow(lease)),
+    el('div', {class: 'row'}, el('b', {}, name), el('span', {class: 'muted'}, `${count(s.history.latest('sent', name))}/s`),
+      members.length > 1 && replicationMode(name), el('span', {class: 'grow'}), lease && leaseRow(lease)),
     members.map(b => brokerRow(s, b)),
     reader && queues.length > 0 && el('div', {class: 'row queues'}, el('span', {class: 'muted'}, tr('queues of {0}', reader.name)),
       chips(reader, queues, q => `${q.topic} ${q.queue < 0 ? 'lite' : q.queue}`, q => (shared ? '' : colorOf(reader, q.owners[0])))));
@@ -348,6 +360,7 @@ export async function picture(s, hanging, hasStopped = false) {
   const magnitude = n => Math.ceil(Math.log10(1 + n));
   const producers = heaviest(s.now.producers, most.producers, p => (producerKey(p) === s.inputs.producer ? Infinity : magnitude(p.rate)));
   const summaries = heaviest(s.now.groups, most.groups, g => (g.name === s.inputs.group ? Infinity : magnitude(s.history.latest('fetched', g.name) + g.lag)));
+  await Promise.all([...new Set(s.now.brokers.map(b => b.group))].map(group => loadRole(s, group)));
   const results = await Promise.allSettled(summaries.map(g => /** @type {Promise<Schemas['Group']>} */ (call(`groups/${encodeURIComponent(g.name)}`))));
   const groups = results.flatMap(result => (result.status === 'fulfilled' ? [result.value] : []));
   const reader = groups.find(g => g.name === s.inputs.group) ?? groups[0], selected = producers.find(p => producerKey(p) === s.inputs.producer);

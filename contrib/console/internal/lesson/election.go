@@ -18,7 +18,9 @@ func (r *Run) electionSteps() []step {
 			"A slave that loses its master leaves that set after some seconds. Watch its lag, and the response when an operator asks to elect it."),
 			say("Cut off a slave, then try to elect it"), r.refuseSlave},
 		{say("Only one may win"), say("Both slaves run and reach the controller. But one lacks acknowledged messages, which its election would lose. " +
-			"Watch which one takes over."), say("Kill the master of %s", syncGroup), r.replaceDegradedMaster},
+			"Watch which one takes over. With no eligible slave, the broker group would wait for its master or a forced election. " +
+			"Sends do not fail this time: the master dies without a stall, so the producer retries at once at broker-async."),
+			say("Kill the master of %s", syncGroup), r.replaceDegradedMaster},
 		{say("The longest log wins"), say("One slave will fall only %s behind, so both stay in the in-sync set. "+
 			"The controller then compares their logs. Watch the lag of each, and which one takes over.", duration(stallTime)),
 			say("Kill the master of %s", asyncGroup), r.strike(asyncGroup, r.killAheadOfOneSlave)},
@@ -67,7 +69,7 @@ func (r *Run) refuseSlave(ctx context.Context) (outcome, error) {
 	t, err := r.results(ctx, r.ledger.since(from))
 	duplicated := r.total().Duplicated - before.Duplicated
 	result := report("%s Until it left that set, the master waited for it. Sends that were slow: %d. Sends that failed: %d.", refusal, t.slow, t.Failed)
-	return result.with(t.Lost, duplicated, t.slow, t.Failed), err
+	return r.explainSurplus(result).with(t.Lost, duplicated, t.slow, t.Failed), err
 }
 
 // replaceDegradedMaster kills the master of syncGroup without waiting for its slaves.

@@ -21,11 +21,13 @@ const (
 func failover() Lesson {
 	return Lesson{
 		ID: "failover", Title: say("A master is killed or partitioned"), Chart: "sent",
-		About: say("One broker group replicates asynchronously and one synchronously. Both elect a new master. " +
+		About: say("One broker group replicates asynchronously and one synchronously. " +
+			"A master holds a lease: a time-limited right to accept sends. When that runs out, the broker group's controller elects a new master " +
+			"from the in-sync set: the replicas that keep up. Each election begins an epoch: a master's numbered term. " +
 			"Compare what each failover costs, and see which replica may become master. " +
 			"After each, the producer pauses until the consumer has read everything, to count what is lost."),
 		Conclusion: say("With asynchronous replication a failover can lose acknowledged messages, and the producer does not notice. " +
-			"With synchronous replication sends wait or fail instead, so the producer can repeat them. " +
+			"With synchronous replication sends wait or fail instead, so the producer can repeat them, at the risk of duplicates. " +
 			"Only a replica in the in-sync set may become master, and among those the longest log wins."),
 		columns: []i18n.Text{say("Lost"), say("Duplicated"), say("Slow sends"), say("Failed sends")},
 		cluster: pocketmq.ClusterConfig{
@@ -37,6 +39,7 @@ func failover() Lesson {
 			Timings: pocketmq.Timings{LeaseExpire: 4 * time.Second, LeaseRenew: 500 * time.Millisecond,
 				HARedial: 500 * time.Millisecond, HAHeartbeat: time.Second, SlaveSync: time.Second},
 		},
+		replaceEvent: (*Run).replaceLeave,
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
 			steps := []step{
 				{say("Kill, asynchronous"), say("This master acknowledges a send before its slaves have it. "+
@@ -50,6 +53,7 @@ func failover() Lesson {
 					say("Cut off the master of %s", asyncGroup), r.strike(asyncGroup, r.partition)},
 				{say("Partition, synchronous"),
 					say("This master cannot acknowledge anything without its slaves, so the producer knows which messages to send again. " +
+						"It still stores them until its lease runs out, so its line in the chart only dips. " +
 						"Watch the lost messages and the failed sends."),
 					say("Cut off the master of %s", syncGroup), r.strike(syncGroup, r.partition)},
 			}
@@ -152,8 +156,19 @@ func (r *Run) replaceMaster(ctx context.Context, old *pocketmq.Broker, strike fa
 	err := r.drain(ctx)
 	t, after := r.ledger.tally(r.ledger.since(from)), r.total()
 	lost, duplicated := after.Lost-before.Lost, after.Duplicated-before.Duplicated // also of messages sent just before the step
-	return report("%s took over after %s. %s Of %s, %d never reached the consumer. "+
+	result := report("%s took over after %s. %s Of %s, %d never reached the consumer. "+
 		"Sends that were slow: %d. Sends that failed: %d. Duplicates: %d. %s is back as a slave.",
 		nodeName(name, elected.ID()), duration(took), reason, some(t.Sent, "%d acknowledged messages"), lost,
-		t.slow, t.Failed, duplicated, nodeName(name, old.ID())).with(lost, duplicated, t.slow, t.Failed), err
+		t.slow, t.Failed, duplicated, nodeName(name, old.ID()))
+	return r.explainSurplus(result).with(lost, duplicated, t.slow, t.Failed), err
+}
+
+// explainSurplus adds why the counts do not add up, if they do not.
+func (r *Run) explainSurplus(o outcome) outcome {
+	n := r.total().failedButDelivered
+	if n > 0 {
+		o.text = say("%s Delivered + waiting + lost exceeds sent by %d: so far, that many failed sends were stored all the same. "+
+			"Repeating them would cause duplicates.", o.text, n)
+	}
+	return o
 }

@@ -46,6 +46,8 @@ type tally struct {
 	slow     int // sends that took slowSend or longer
 	took     time.Duration
 	byBroker map[string]int
+
+	failedButDelivered int
 }
 
 // slowSend is the threshold of fault.Breaker.
@@ -56,9 +58,9 @@ func (t tally) sends() int { return t.Sent + t.Failed }
 func (t tally) meanMs() int { return int(t.took.Milliseconds()) / max(t.sends(), 1) }
 
 // percent returns a broker group's share of the acknowledged sends.
-func (t tally) percent(broker string) int {
-	return (100*t.byBroker[broker] + t.Sent/2) / max(t.Sent, 1)
-}
+func (t tally) percent(broker string) int { return roundedPercent(t.byBroker[broker], t.Sent) }
+
+func roundedPercent(part, whole int) int { return (100*part + whole/2) / max(whole, 1) }
 
 // add returns the number of a new message.
 func (l *ledger) add() int {
@@ -94,6 +96,7 @@ func (l *ledger) tally(s span) tally {
 		switch {
 		case e.failed:
 			t.Failed++
+			t.failedButDelivered += min(e.deliveries, 1)
 		case e.broker == "":
 			t.open++
 		default:

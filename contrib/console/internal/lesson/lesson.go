@@ -21,6 +21,8 @@ type Lesson struct {
 	cluster pocketmq.ClusterConfig
 	// prepare starts the consumers, and returns the steps.
 	prepare func(context.Context, *Run) ([]step, error)
+	// replaceEvent reports whether it has reworded or omitted an event. It may be nil.
+	replaceEvent func(*Run, pocketmq.Event) bool
 }
 
 // All returns the lessons in their suggested order.

@@ -63,9 +63,9 @@ func (o *overlap) begin(ctx context.Context) (_ outcome, err error) {
 	}
 	evidence := say("%s both own %s. Both handled order %d from %s.",
 		i18n.List(both), some(contested, "%d queues"), order, fmt.Sprintf("%s:%d", repeated.queue.BrokerName, repeated.queue.QueueID))
-	o.note(say("carla does not know of the move, and has released nothing. %s", evidence))
+	o.note(say("carla does not know that dora joined, and has released nothing. %s", evidence))
 	duplicated := o.newDuplicates()
-	result := report("%s That caused %s in this step, and more follow. No consumer reads %s, which the others leave to carla.",
+	result := report("%s That caused %s in this step, and more follow. The group also has %s with no owner, which the others leave to carla.",
 		evidence, some(duplicated, "%d duplicates"), some(len(allQueues())-len(holders), "%d queues"))
 	return result.with(o.newMoves(), 0, o.largestShare(), duplicated), nil
 }

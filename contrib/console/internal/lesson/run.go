@@ -49,6 +49,9 @@ type Run struct {
 	tasks     *node.Tasks
 	closeErr  error // valid after tasks
 
+	restarting  atomic.Bool // the consumer group changes its strategy
+	noHandovers atomic.Bool // a queue may stay with two owners or none
+
 	mu      sync.Mutex // guards the fields below
 	state   []Step
 	started map[string]*pocketmq.Consumer // the latest of each client ID
@@ -77,7 +80,7 @@ func (l Lesson) Start(ctx context.Context, cfg Config) (_ *Run, err error) {
 	r := &Run{Lesson: l, cfg: cfg, consumers: make(map[string]*pocketmq.Consumer), begin: make(chan int, 1)}
 	r.started = make(map[string]*pocketmq.Consumer)
 	c := l.cluster
-	c.Name, c.Logger, c.OnEvent = "Lesson", cfg.Logger, cfg.OnEvent
+	c.Name, c.Logger, c.OnEvent = "Lesson", cfg.Logger, r.onEvent
 	// Shorter than RocketMQ's, so that a step takes seconds.
 	t := &c.Timings
 	t.OffsetPersist, t.RouteRefresh, t.Rebalance, t.PullErrorDelay, t.PullSuspend = 250*time.Millisecond, time.Second, 2*time.Second, 500*time.Millisecond, 2*time.Second

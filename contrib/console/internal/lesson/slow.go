@@ -22,8 +22,10 @@ func slowBroker() Lesson {
 	brokers := []string{"broker-a", "broker-b", "broker-c", "broker-d"}
 	return Lesson{
 		ID: "slow", Title: say("A broker is slow"), Chart: "sent",
-		About: say("Latency fault tolerance makes a producer avoid slow brokers. Compare sends without it, with it, " +
-			"and with its limit of 30%% of the brokers."),
+		About: say("Latency fault tolerance makes a producer avoid slow brokers. Compare sends without it, with it, "+
+			"and with its limit of 30%% of the brokers. "+
+			"It is off by default. To turn it on, set ProducerConfig.Fault to fault.Breaker(), which has that limit and a threshold of 550 ms. "+
+			"It avoids a broker for 1 minute, which this lesson shortens to %s.", duration(avoidFor)),
 		Conclusion: say("Fault tolerance moves sends away from slow brokers, and so adds load to the others. " +
 			"The limit caps that load, at the price of some slow sends."),
 		columns: []i18n.Text{say("Slow sends, %%"), say("Mean, ms"), say("Top share, %%")},
@@ -69,7 +71,8 @@ func slowBroker() Lesson {
 					say("Slow down broker-b too"), set(nil, 2)},
 				{say("Two slow, no limit"), say("RocketMQ has no such limit. " +
 					"Both slow brokers will be avoided, so sends are fast, but watch the load on the other two."), say("Remove the limit"), set(&unlimited, 2)},
-				{say("Recovery"), say("The producer is not notified that a broker is fast again. Watch the shares return as each avoidance runs out."),
+				{say("Recovery"), say("The producer is not notified that a broker is fast again. Watch the shares return as each avoidance runs out. " +
+					"A slow send that is still in flight can begin one more avoidance after the speed-up."),
 					say("Speed both up"), set(nil, 0)},
 			}, r.join(ctx, "anna", pocketmq.ConsumerConfig{})
 		},
@@ -108,7 +111,8 @@ func (r *Run) watchAvoidance(ctx context.Context) (i18n.Text, error) {
 	case 0:
 		return say("The producer avoided no broker."), err
 	case atOnce:
-		return say("The producer avoided %s. It tries again after %s, so a share returns briefly.", i18n.List(ever), duration(avoidFor)), err
+		return say("The producer avoided %s. It tries again %s after the last slow response, so a share returns briefly. "+
+			"Sends in flight extend an avoidance by up to %s.", i18n.List(ever), duration(avoidFor), duration(slowDelay)), err
 	}
 	return say("The producer avoided %s in turns, %d at a time.", i18n.List(ever), atOnce), err
 }
@@ -128,5 +132,5 @@ func (r *Run) shares(ctx context.Context, brokers []string) (outcome, error) {
 	}
 	return report("Once the change had taken effect, of %s, %d took %s or more, and the mean was %d ms. The shares were %s. %s",
 		some(t.sends(), "%d sends"), t.slow, duration(slowSend), t.meanMs(), i18n.List(shares),
-		avoidance).with(100*t.slow/max(t.sends(), 1), t.meanMs(), top), err
+		avoidance).with(roundedPercent(t.slow, t.sends()), t.meanMs(), top), err
 }

@@ -25,10 +25,12 @@ func strategies() Lesson {
 		About: say("Each consumer computes its own share of the queues. Compare how many queues each allocation strategy moves. " +
 			"Then see how two consumers come to own one queue."),
 		Conclusion: say("A strategy trades even shares against few moves. When a queue moves, its new owner starts at the committed " +
-			"offset and may repeat messages. Until all consumers know of a change, a queue can have two owners. " +
+			"offset, the last progress saved at the broker, and may repeat messages. " +
+			"Until all consumers know of a change, a queue can have two owners. " +
 			"MACHINE_ROOM is left out: it needs brokers named room@broker, which PocketMQ refuses."),
-		columns: []i18n.Text{say("Moved at join"), say("Moved at leave"), say("Largest share"), say("Duplicated")},
-		cluster: pocketmq.ClusterConfig{Groups: brokerGroups("broker-a", "broker-b"), Topics: map[string]int{topic: queuesPerBroker}},
+		columns:      []i18n.Text{say("Moved at join"), say("Moved at leave"), say("Largest share"), say("Duplicated")},
+		cluster:      pocketmq.ClusterConfig{Groups: brokerGroups("broker-a", "broker-b"), Topics: map[string]int{topic: queuesPerBroker}},
+		replaceEvent: (*Run).replaceMove,
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
 			t := &team{Run: r, strategy: shared(rebalance.Averagely)}
 			round := func(title string, watch i18n.Text, s strategyOf) step {
@@ -49,9 +51,9 @@ func strategies() Lesson {
 					shared(rebalance.Sticky)),
 				round("MACHINE_ROOM_NEARBY", again(say("anna and carla are in the data center of broker-a, bert and dora in that of broker-b. "+
 					"Queues move only within a data center.")), shared(rebalance.MachineRoomNearby(rebalance.Averagely, rooms{}))),
-				round("CONFIG", again(say("Each consumer has a fixed list of queues. None moves, "+
+				{i18n.Verbatim("CONFIG"), again(say("Each consumer has a fixed list of queues. None moves, " +
 					"and an absent consumer's queues stay unread: watch their lag.")),
-					fixedList),
+					say("Add dora, then stop anna"), t.fixedRound},
 				{say("The absent consumer returns"), say("anna's queues have no owner, and their messages wait at the broker. " +
 					"Watch the count of waiting messages when she returns."), say("Start anna"), t.complete},
 			}
@@ -155,6 +157,8 @@ func (t *team) restart(ctx context.Context, s strategyOf) (owners, error) {
 	var leaving, joining []string
 	if t.used {
 		leaving, joining = members(), members()[:3]
+		t.restarting.Store(true)
+		defer t.restarting.Store(false) // after dwell, because events arrive with a delay
 		defer t.silent.Store(false)
 		if err := t.drain(ctx); err != nil { // so that the restart causes no duplicates
 			return nil, err
@@ -167,6 +171,7 @@ func (t *team) restart(ctx context.Context, s strategyOf) (owners, error) {
 	}
 	t.silent.Store(false)
 	if leaving != nil {
+		t.note(say("The consumer group has restarted with another strategy. The events and figures omit the moves of that restart."))
 		err = node.Sleep(ctx, dwell)
 	}
 	return three, err
@@ -202,9 +207,15 @@ func (t *team) round(ctx context.Context, s strategyOf) (outcome, error) {
 		"Moves between consumers that stayed: %d. Queues now: %s. The changes caused %s.",
 		len(allQueues()), atJoin, atLeave, othersAtJoin+othersAtLeave, i18n.List(shares), some(duplicated, "%d duplicates"))
 	if n := len(allQueues()) - len(rest); n > 0 {
-		o.text = say("%s No consumer reads %s.", o.text, some(n, "%d queues"))
+		o.text = say("%s The group now has %s with no owner.", o.text, some(n, "%d queues"))
 	}
 	return o.with(atJoin, atLeave, slices.Max(append(slices.Collect(maps.Values(sizes)), 0)), duplicated), err
+}
+
+// fixedRound is the first of the steps in which queues do not pass from one owner to the next.
+func (t *team) fixedRound(ctx context.Context) (outcome, error) {
+	t.noHandovers.Store(true)
+	return t.round(ctx, fixedList)
 }
 
 func (t *team) complete(ctx context.Context) (outcome, error) {
