@@ -40,6 +40,9 @@ type cost struct {
 	later   int64 // in addition, while it is kept
 	largest int64 // of its records; 0 if they are not kept
 	fanOut  int64 // the most light queues that one of them has or will enter
+	// copiedKeys is the index entries of copies that bytes lacks. They count once the batch is
+	// admitted, because a share is only certain to hold its records.
+	copiedKeys int64
 }
 
 // costOf returns the cost of a batch. The later cost of a delivery was admitted with its message,
@@ -52,8 +55,11 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		if !r.silent {
 			k.bytes += indexedBytes
 		}
+		furtherKeys := int64(max(r.keys-2, 0)) * storedKeyBytes
 		if p == ForMessage {
-			k.bytes += int64(max(r.keys-2, 0)) * storedKeyBytes
+			k.bytes += furtherKeys
+		} else {
+			k.copiedKeys += furtherKeys
 		}
 		k.fanOut = max(k.fanOut, int64(r.light))
 		record := message.View(b.buf[r.at : r.at+r.size])

@@ -3,9 +3,18 @@ package store
 import (
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // The debt of the files that are derived from the log: the checkpoint, the key index and the extents.
+
+// usualKeyDensity is the survey.keyDensity of the smallest messages without keys. The shares allow for it.
+const usualKeyDensity = 0.25
+
+// withKeys returns the space that some bytes of log take with the index entries of many keys.
+func (s *survey) withKeys(bytes int64) int64 {
+	return bytes + scaled(bytes, max(s.keyDensity-usualKeyDensity, 0))
+}
 
 // addDerivedFiles adds the most by which they grow while the live records are moved.
 func (c *counting) addDerivedFiles() {
@@ -13,7 +22,9 @@ func (c *counting) addDerivedFiles() {
 		c.owed += c.checkpointGrowth()
 	}
 	if c.cfg.keeps() && (c.records > 0 || c.waiting) {
-		c.owed += c.indexGrowth() + c.extentGrowth()
+		size := c.index.Size()
+		c.keyDensity = float64(size.Total) / float64(max(c.log.Size(), c.cfg.FileSize))
+		c.owed += c.indexGrowth(size) + c.extentGrowth()
 	}
 }
 
@@ -28,10 +39,8 @@ func (c *counting) checkpointGrowth() int64 {
 // indexGrowth returns that of the key index. Its first file stays until all its records are moved. Each
 // light queue's copy repeats the keys of its message, which are estimated from the log's average.
 // The key for a copy's first position takes the place of its consume-queue entry.
-func (c *counting) indexGrowth() int64 {
-	size := c.index.Size()
-	perLogByte := float64(size.Total) / float64(max(c.log.Size(), 1))
-	return size.Unwritten + size.FirstFile + scaled(c.lightBytes, perLogByte)
+func (c *counting) indexGrowth(size keyindex.Size) int64 {
+	return size.Unwritten + size.FirstFile + scaled(c.lightBytes, c.keyDensity)
 }
 
 // extentGrowth returns that of the extents. Their first file stays until none of its blocks is in use.

@@ -93,6 +93,7 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	if err := l.checkLocked(k, p, opt.Serves); err != nil {
 		return err
 	}
+	k.bytes += k.copiedKeys
 	last := &l.mu.unseen[len(l.mu.unseen)-1]
 	last.add(admitted{cost: k, largestBatch: k.keptBytes(), end: end})
 	l.mu.fanOut = max(l.mu.fanOut, k.fanOut)
@@ -289,7 +290,7 @@ func (l *ledger) beginStep(s *survey, n int) (files int, sum fileLoad) {
 	files, sum = s.step(n, budget)
 	step := &l.mu.step
 	step.end = s.files[files].Base
-	step.unwritten = sum.copies.total()
+	step.unwritten = s.withKeys(sum.copies.total())
 	step.credit = max(max(budget, state.load.step)-step.borrowed, 0)
 	return files, sum
 }

@@ -31,7 +31,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 	growth := s.growth()
 	peak := slices.Max(growth)
 	ld := load{
-		debt: peak + s.owed, largest: s.largest, gain: peak - slices.Max(growth[reach:]),
+		debt: peak + s.owed, largest: s.largest, gain: s.withKeys(peak - slices.Max(growth[reach:])),
 		outcomes: s.outcomes, postponed: s.postponed, pinnedState: s.pinnedState, waiting: s.waiting,
 	}
 	var newFiles int64
@@ -46,6 +46,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 	if ld.live > 0 {
 		ld.step = max(ld.step, min(cfg.stepBytes(ld.live, ld.largest), ld.live+fileOverhead))
 	}
+	ld.step = s.withKeys(ld.step)
 	return ld
 }
 
@@ -53,7 +54,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 // files. Its borrowed bytes count as free, so the garbage that it leaves must not offset the debt too.
 func (s *survey) hiddenDebt(n int, borrowed int64) int64 {
 	growth := s.growth()
-	return max(slices.Max(growth[n:])+borrowed-slices.Max(growth), 0)
+	return max(borrowed-s.withKeys(slices.Max(growth)-slices.Max(growth[n:])), 0)
 }
 
 // stretchToGain returns the number of files, at most reach, whose cleaning gains the most. It
@@ -64,7 +65,7 @@ func (s *survey) stretchToGain(least int64, reach int) (stretch int) {
 	laterPeak := slices.Max(growth[reach:])
 	for n := reach; n > 0; n-- {
 		laterPeak = max(laterPeak, growth[n])
-		if gain := max(peak-laterPeak, -growth[n]); gain >= least {
+		if gain := s.withKeys(max(peak-laterPeak, -growth[n])); gain >= least {
 			least, stretch = gain, n
 		}
 	}
@@ -103,7 +104,7 @@ func (s *survey) stretchWithin(eighths int64, reach int) (stretch int) {
 // too: it may await a sweep, and the next file may need its space.
 func (s *survey) step(n int, budget int64) (files int, sum fileLoad) {
 	for _, file := range s.loads[:n] {
-		if files > 0 && sum.copies.total()+file.copies.total() > budget {
+		if files > 0 && s.withKeys(sum.copies.total()+file.copies.total()) > budget {
 			break
 		}
 		files++

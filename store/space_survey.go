@@ -362,6 +362,7 @@ type survey struct {
 	postponed   int64      // see load
 	waiting     bool       // see load
 	fanOut      int64      // about the most light queues of a live record
+	keyDensity  float64    // bytes of key index per byte of log
 
 	compacted  bool // it has counted compacted queues for space
 	unreadKeys bool // some of their records may supersede others

@@ -56,6 +56,16 @@ func TestDelayLevelsAfterRetryInDoNotOverfillABroker(t *testing.T) {
 	})
 }
 
+func TestTheKeysOfRetriesDoNotOverfillABroker(t *testing.T) {
+	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{1}, Keys: 200}, func(h *fullHistory) {
+		h.stopGroups()
+		h.sendUntilRefused()
+		h.setFailure(plainFailure)
+		h.startGroups()
+		h.sleep(time.Minute)
+	})
+}
+
 func skipUnlessLong(t *testing.T) {
 	if !testenv.Long() {
 		t.Skip("filling a broker with the smallest messages is slow: set POCKETMQ_LONG=1")
