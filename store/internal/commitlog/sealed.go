@@ -90,8 +90,10 @@ type sealedFile struct {
 func (f *sealedFile) read(b []byte, position, off int64) error {
 	// A reader of old files never blocks, so a runnable writer could wait up to 10 ms on a busy machine. Yielding
 	// before each read lowers the p99.9 of a paced writer, with two readers on two processors, from 19.5 ms to 4.8 ms
-	// at the same read speed.
-	runtime.Gosched()
+	// at the same read speed. Each yield can cost the reader those 10 ms, so it skips entries without one.
+	if len(b) > entryOverhead {
+		runtime.Gosched()
+	}
 	n, err := f.fd.ReadAt(b, off)
 	if n == len(b) {
 		return nil
