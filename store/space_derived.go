@@ -44,10 +44,10 @@ func (c *counting) indexGrowth(size keyindex.Size) int64 {
 }
 
 // extentGrowth returns that of the extents. Their first file stays until none of its blocks is in use.
-// A few records add little, and their admission has not counted a whole file.
+// Until then nothing makes up for the key that each copy adds to the index.
 func (c *counting) extentGrowth() int64 {
 	firstInUse := c.queues.LowestBlock(c.extents.NextBlock()) % consumequeue.ExtentBlocks
 	unused := int64(firstInUse)*vfs.BlockSize + c.extents.RetiredBytes()
 	growth := max(int64(c.cfg.derivedBlocks())*vfs.BlockSize-unused, 0)
-	return min(growth, c.records*indexedBytes) + c.extents.UnwrittenBytes()
+	return min(growth, c.records*storedKeyBytes) + c.extents.UnwrittenBytes()
 }

@@ -72,7 +72,7 @@ func skipUnlessLong(t *testing.T) {
 	}
 }
 
-// growthHistories completes a mix, and runs the operations under MaxBytes and on a disk.
+// growthHistories completes a mix, and runs the operations under MaxBytes. A long run repeats them on a disk.
 func growthHistories(t *testing.T, mix fullMix, operate func(*fullHistory)) {
 	t.Parallel()
 	mix.Limit = smallLimit
@@ -81,7 +81,7 @@ func growthHistories(t *testing.T, mix fullMix, operate func(*fullHistory)) {
 	mix.Batches = true
 	mix.RetryIn = time.Minute
 	mix.MaxReconsume = 1 << 20
-	for _, mix.OnDisk = range []bool{false, true} {
+	for _, mix.OnDisk = range testenv.Size([]bool{false}, []bool{false, true}) {
 		t.Run(fmt.Sprint("OnDisk=", mix.OnDisk), func(t *testing.T) {
 			testenv.Histories(t, testenv.Seeds(1, 1), func(t *testing.T, rec *testenv.Run) {
 				h := newFullHistory(t, rec, func(*rand.Rand) fullMix { return mix })

@@ -165,7 +165,7 @@ func TestConsumingMakesRoomBelowMaxBytes(t *testing.T) {
 				for range testenv.Size(1, 3) {
 					co.Pause()
 					assert.ErrorContains(t, r.fill(tc.size), "BrokerConfig.MaxBytes")
-					assert.True(t, tc.size < 1000 || r.size(r.c.Master("broker-a")) > smallLimit*2/3)
+					assert.True(t, tc.size < 1000 || r.size(r.c.Master("broker-a")) > smallLimit*5/8)
 					co.Resume()
 					r.requireConsumed(handled)
 					time.Sleep(11 * time.Second)
