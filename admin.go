@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/admin"
-	"github.com/pocketmq/pocketmq/internal/apache"
-	"github.com/pocketmq/pocketmq/internal/namespace"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
+	"github.com/pocketmq/pocketmq/internal/client/namespace"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
 	"github.com/pocketmq/pocketmq/message"
 )
 

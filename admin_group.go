@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/admin"
-	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -7,9 +7,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/admin"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/filter"
-	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
 	"github.com/pocketmq/pocketmq/message"
 )
 

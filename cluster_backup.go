@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 )
 
 // Backup writes the data of the running cluster to dir, which must be new, empty or an incomplete

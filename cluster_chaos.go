@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/chaos"
-	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
+	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/consume"
+	"github.com/pocketmq/pocketmq/internal/client/consume"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 

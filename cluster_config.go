@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 )
 
 // ClusterConfig configures a Cluster. The zero value is one name server and one

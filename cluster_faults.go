@@ -9,13 +9,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/controller"
-	"github.com/pocketmq/pocketmq/internal/faulttarget"
-	"github.com/pocketmq/pocketmq/internal/inject"
+	"github.com/pocketmq/pocketmq/internal/faultinject/faulttarget"
+	"github.com/pocketmq/pocketmq/internal/faultinject/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker"
-	"github.com/pocketmq/pocketmq/internal/catchup"
-	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/broker/catchup"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/risk"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 )
 
 // dropper returns a function that removes a group which fails to start. A new group without messages

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/controller"
-	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/store"
 )

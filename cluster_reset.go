@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker"
-	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // Reset returns the cluster to its state after StartCluster, for the next test. It replaces all

@@ -1,6 +1,6 @@
 package pocketmq
 
-import "github.com/pocketmq/pocketmq/internal/lastrun"
+import "github.com/pocketmq/pocketmq/internal/disk/lastrun"
 
 // beginRun returns nil if there is no earlier run, or its clients may still reach this one: a custom
 // Transport may wrap their network.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/consume"
-	"github.com/pocketmq/pocketmq/internal/inject"
-	"github.com/pocketmq/pocketmq/internal/namespace"
+	"github.com/pocketmq/pocketmq/internal/client/consume"
+	"github.com/pocketmq/pocketmq/internal/client/namespace"
+	"github.com/pocketmq/pocketmq/internal/faultinject/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/consume"
+	"github.com/pocketmq/pocketmq/internal/client/consume"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 	"github.com/pocketmq/pocketmq/internal/namesrv"
 	"github.com/pocketmq/pocketmq/internal/node"
 )

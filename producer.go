@@ -11,9 +11,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/fault"
-	"github.com/pocketmq/pocketmq/internal/clusterwait"
-	"github.com/pocketmq/pocketmq/internal/produce"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/client/produce"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
+	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -3,8 +3,8 @@ package pocketmq
 import (
 	"context"
 
-	"github.com/pocketmq/pocketmq/internal/inprocess"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/inprocess"
 )
 
 // Service is a server that depends on a Cluster, such as the endpoint of contrib/grpcproxy.

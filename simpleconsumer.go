@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/consume"
-	"github.com/pocketmq/pocketmq/internal/lastrun"
+	"github.com/pocketmq/pocketmq/internal/client/consume"
+	"github.com/pocketmq/pocketmq/internal/disk/lastrun"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"

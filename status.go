@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker"
-	"github.com/pocketmq/pocketmq/internal/consume"
+	"github.com/pocketmq/pocketmq/internal/client/consume"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

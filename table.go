@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/produce"
-	"github.com/pocketmq/pocketmq/internal/table"
+	"github.com/pocketmq/pocketmq/internal/client/produce"
+	"github.com/pocketmq/pocketmq/internal/client/table"
 	"github.com/pocketmq/pocketmq/message"
 )
 

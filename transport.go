@@ -6,10 +6,10 @@ import (
 	"net"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/inprocess"
-	"github.com/pocketmq/pocketmq/internal/lastrun"
-	"github.com/pocketmq/pocketmq/internal/linkfault"
-	"github.com/pocketmq/pocketmq/internal/memnet"
+	"github.com/pocketmq/pocketmq/internal/disk/lastrun"
+	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
+	"github.com/pocketmq/pocketmq/internal/node/inprocess"
+	"github.com/pocketmq/pocketmq/internal/transport/memnet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
 )

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/filter"
-	"github.com/pocketmq/pocketmq/internal/admin"
-	"github.com/pocketmq/pocketmq/internal/consume"
-	"github.com/pocketmq/pocketmq/internal/sql92"
+	"github.com/pocketmq/pocketmq/internal/client/admin"
+	"github.com/pocketmq/pocketmq/internal/client/consume"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/sql92"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"

@@ -12,8 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/pocketmq/pocketmq/internal/addrpattern"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/access/addrpattern"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 // Limits of a file, and of its expandedSize.

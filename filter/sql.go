@@ -3,7 +3,7 @@ package filter
 import (
 	"fmt"
 
-	"github.com/pocketmq/pocketmq/internal/sql92"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/sql92"
 )
 
 // Truth is a result in SQL's three-valued logic.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/sql92"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/sql92"
 )
 
 func TestSQLGoldenRows(t *testing.T) {

@@ -189,7 +189,7 @@ func (s *Slaves) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup
 	}
 }
 
-// reached returns a channel that is ready from a time on. It is At of internal/timers, which this
+// reached returns a channel that is ready from a time on. It is At of internal/concurrency/timers, which this
 // package may not import.
 func reached(at time.Time) <-chan time.Time {
 	if d := time.Until(at); d > 0 {

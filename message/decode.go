@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 )
 
 // keyedExt gives a message of one key, by far the most frequent kind, a home

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 )
 
 // LightQueuePrefix is the prefix of a light queue's topic name. Java: MixAll.LMQ_PREFIX.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/originprops"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/originprops"
 )
 
 type brokerOrigin struct {

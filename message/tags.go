@@ -1,6 +1,6 @@
 package message
 
-import "github.com/pocketmq/pocketmq/internal/javahash"
+import "github.com/pocketmq/pocketmq/internal/rocketmq/javahash"
 
 // TagHash returns the hash by which a broker filters tags. It is Java's String.hashCode:
 // base 31 over UTF-16 code units, wrapping at 32 bits. The hash of "" is 0, which is also

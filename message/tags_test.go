@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/pocketmq/pocketmq/internal/javahash"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/javahash"
 )
 
 func TestTagHashDoesNotAllocate(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"math"
 	"net/netip"
 
-	"github.com/pocketmq/pocketmq/internal/javahash"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/javahash"
 )
 
 // View reads one encoded record in place. Create it with ParseView: on other bytes its

@@ -3,7 +3,7 @@ package migrate
 import (
 	"context"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 )
 
 // An export has the messages of a light queue as those of their parents, which may have lost some.

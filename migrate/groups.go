@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/internal/snapshot"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

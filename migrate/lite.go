@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 )
 
 // Lite topics move as light queues, but they also expire.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/remark"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

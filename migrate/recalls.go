@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/recall"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/recall"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
 )
 
 // endWithin is how long goroutines may take to end after Close has joined

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/pocketmq/pocketmq/internal/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
 )
 
 const exampleProfile = `goroutine profile: total 9
@@ -34,7 +34,7 @@ const exampleProfile = `goroutine profile: total 9
 
 1 @ 0x1 0x2
 # labels: {"pocketmq-cluster":"MINE"}
-#	0x1	github.com/pocketmq/pocketmq/internal/consume.TestX.func1+0x44	/src/internal/consume/x_test.go:17
+#	0x1	github.com/pocketmq/pocketmq/internal/client/consume.TestX.func1+0x44	/src/internal/client/consume/x_test.go:17
 `
 
 func TestOnlyGoroutinesWithTheLabelThatThisModuleStartedCount(t *testing.T) {

@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/apache"
-	"github.com/pocketmq/pocketmq/internal/chaos"
-	"github.com/pocketmq/pocketmq/internal/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
+	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
 	"github.com/pocketmq/pocketmq/store"
 )
 

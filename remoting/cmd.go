@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/advice"
-	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/deadline"
+	"github.com/pocketmq/pocketmq/internal/concurrency/deadline"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/deadline"
+	"github.com/pocketmq/pocketmq/internal/concurrency/deadline"
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/assert"

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/neterr"
+	"github.com/pocketmq/pocketmq/internal/transport/neterr"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/bufpool"
-	"github.com/pocketmq/pocketmq/internal/linkfault"
+	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
 )
 
 // Limits of one connection.

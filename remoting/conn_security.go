@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/tlscert"
+	"github.com/pocketmq/pocketmq/internal/transport/tlscert"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -3,7 +3,7 @@ package remoting
 import (
 	"fmt"
 
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

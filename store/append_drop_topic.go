@@ -8,7 +8,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )

@@ -3,7 +3,7 @@ package store
 import (
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 // Disk injects faults for tests through [Config].Disk: a slow, full or stalled disk. It can

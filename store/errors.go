@@ -3,7 +3,7 @@ package store
 import (
 	"errors"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 )
 

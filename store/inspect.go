@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 	"github.com/pocketmq/pocketmq/store/internal/keyindex"

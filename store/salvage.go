@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/abspath"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/abspath"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )

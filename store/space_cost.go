@@ -3,7 +3,7 @@ package store
 import (
 	"bytes"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )

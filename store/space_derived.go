@@ -1,7 +1,7 @@
 package store
 
 import (
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 )
 
 // The disk guard turns each measurement into a state of the ledger, and into work for retention and the cleaner.

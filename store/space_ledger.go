@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 // ledger admits appends. A measurement comes too late for a fast writer, so it also counts each

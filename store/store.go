@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/abspath"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/abspath"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 	"github.com/pocketmq/pocketmq/store/internal/keyindex"

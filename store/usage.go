@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 // Usage describes the resources of a store.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
-	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/metrics"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	groupsettings "github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

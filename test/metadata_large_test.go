@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/migrate"
 	"github.com/pocketmq/pocketmq/protocol"

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/originprops"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/originprops"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/inprocess"
+	"github.com/pocketmq/pocketmq/internal/node/inprocess"
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

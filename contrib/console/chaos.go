@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 type chaosRequest struct {

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/advice"
-	"github.com/pocketmq/pocketmq/internal/i18n"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 //go:embed assets

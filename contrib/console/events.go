@@ -12,10 +12,10 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/internal/sentence"
-	"github.com/pocketmq/pocketmq/internal/advice"
-	"github.com/pocketmq/pocketmq/internal/i18n"
-	"github.com/pocketmq/pocketmq/internal/neterr"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
+	"github.com/pocketmq/pocketmq/internal/transport/neterr"
 )
 
 // Limits of Events.

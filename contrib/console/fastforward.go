@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/advice"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
 )
 
 type forwardResponse struct {

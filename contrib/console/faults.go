@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/advice"
-	"github.com/pocketmq/pocketmq/internal/testwait"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
+	"github.com/pocketmq/pocketmq/internal/wait/testwait"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

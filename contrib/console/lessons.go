@@ -14,7 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/console/internal/lesson"
-	"github.com/pocketmq/pocketmq/internal/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 // lessons runs one lesson of a Demo at a time. The zero value is ready to use.

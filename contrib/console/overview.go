@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/advice"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/advice"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
 )
 
 type queue struct {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
 	"github.com/pocketmq/pocketmq/filter"
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -32,7 +32,7 @@ import (
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/grpctest"
 	"github.com/pocketmq/pocketmq/contrib/prometheus"
-	"github.com/pocketmq/pocketmq/internal/tlscert"
+	"github.com/pocketmq/pocketmq/internal/transport/tlscert"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 

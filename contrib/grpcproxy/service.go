@@ -20,7 +20,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
 )
 

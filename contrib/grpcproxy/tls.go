@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/tlscert"
+	"github.com/pocketmq/pocketmq/internal/transport/tlscert"
 )
 
 // helloByte begins a TLS handshake. Plaintext HTTP/2 begins with "PRI".

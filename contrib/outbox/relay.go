@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/timers"
+	"github.com/pocketmq/pocketmq/internal/concurrency/timers"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/addrpattern"
+	"github.com/pocketmq/pocketmq/internal/access/addrpattern"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

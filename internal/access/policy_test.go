@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/memnet"
+	"github.com/pocketmq/pocketmq/internal/transport/memnet"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

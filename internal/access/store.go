@@ -17,10 +17,10 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/addrpattern"
-	"github.com/pocketmq/pocketmq/internal/slowlock"
-	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/access/addrpattern"
+	"github.com/pocketmq/pocketmq/internal/concurrency/slowlock"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

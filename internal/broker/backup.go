@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/backup"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
-	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/backup"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"

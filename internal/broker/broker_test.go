@@ -9,12 +9,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/broker/catchup"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
-	"github.com/pocketmq/pocketmq/internal/catchup"
-	"github.com/pocketmq/pocketmq/internal/memnet"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
+	"github.com/pocketmq/pocketmq/internal/transport/memnet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )

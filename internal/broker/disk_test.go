@@ -15,7 +15,7 @@ import (
 // PowerOff and the disk faults miss any change that bypasses vfs.FS.
 func TestFilesAreChangedThroughVFSOnly(t *testing.T) {
 	direct := regexp.MustCompile(`\bos\.(OpenFile|Create|CreateTemp|WriteFile|Mkdir|MkdirAll|MkdirTemp|Rename|Remove|RemoveAll|Truncate|Link|Symlink|CopyFS)\(`)
-	for _, dir := range []string{".", "../statefile"} {
+	for _, dir := range []string{".", "../disk/statefile"} {
 		require.NoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 )
 
 // durableCheck is how often a broker without Durable looks for the durable messages that are left.

@@ -5,10 +5,10 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/broker/catchup"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
-	"github.com/pocketmq/pocketmq/internal/brokerlist"
-	"github.com/pocketmq/pocketmq/internal/catchup"
+	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
-	"github.com/pocketmq/pocketmq/internal/metrics"
+	"github.com/pocketmq/pocketmq/internal/node/metrics"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -10,9 +10,9 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
-	"github.com/pocketmq/pocketmq/internal/brokerlist"
-	"github.com/pocketmq/pocketmq/internal/metrics"
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/node/metrics"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

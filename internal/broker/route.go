@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/dropin"
-	"github.com/pocketmq/pocketmq/internal/settings"
+	"github.com/pocketmq/pocketmq/internal/node/settings"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

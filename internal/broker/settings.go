@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
-	"github.com/pocketmq/pocketmq/internal/brokerlist"
-	"github.com/pocketmq/pocketmq/internal/settings"
+	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/node/settings"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -11,14 +11,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/cli/offline"
 	"github.com/pocketmq/pocketmq/internal/cli/operate"
 	"github.com/pocketmq/pocketmq/internal/cli/serve"
 	"github.com/pocketmq/pocketmq/internal/cli/transfer"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 func Root(env *command.Env) *cobra.Command {

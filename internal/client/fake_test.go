@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/memnet"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/transport/memnet"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/neterr"
+	"github.com/pocketmq/pocketmq/internal/concurrency/timers"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/timers"
+	"github.com/pocketmq/pocketmq/internal/transport/neterr"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

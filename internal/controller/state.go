@@ -7,8 +7,8 @@ import (
 	"io/fs"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 // LostStateRemedy ends the errors about a broker group in which no member can be elected safely.

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/dropin"
-	"github.com/pocketmq/pocketmq/internal/inject"
+	"github.com/pocketmq/pocketmq/internal/faultinject/inject"
 	"github.com/pocketmq/pocketmq/internal/namesrv/kvconfig"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

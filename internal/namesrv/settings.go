@@ -7,7 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/settings"
+	"github.com/pocketmq/pocketmq/internal/node/settings"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/concurrency/timers"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/timers"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

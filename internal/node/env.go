@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/metrics"
+	"github.com/pocketmq/pocketmq/internal/node/metrics"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

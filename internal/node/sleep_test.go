@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// With -race, due timers that run at once crash the process; see internal/timers.
+// With -race, due timers that run at once crash the process; see internal/concurrency/timers.
 func TestSleepsWithoutADurationCanRunAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()

@@ -22,7 +22,7 @@ func WaitUserCode(done <-chan struct{}) error {
 
 // Sleep waits for d, or returns the error of ctx if that ends first.
 func Sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 { // see internal/timers
+	if d <= 0 { // see internal/concurrency/timers
 		return ctx.Err()
 	}
 	t := time.NewTimer(d)

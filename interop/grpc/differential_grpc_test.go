@@ -15,8 +15,8 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/differential"
-	"github.com/pocketmq/pocketmq/internal/differential/rpc"
+	"github.com/pocketmq/pocketmq/internal/testutil/differential"
+	"github.com/pocketmq/pocketmq/internal/testutil/differential/rpc"
 )
 
 func TestDifferentialGRPC(t *testing.T) {

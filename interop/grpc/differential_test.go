@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/differential"
-	"github.com/pocketmq/pocketmq/internal/differential/wire"
+	"github.com/pocketmq/pocketmq/internal/testutil/differential"
+	"github.com/pocketmq/pocketmq/internal/testutil/differential/wire"
 )
 
 var (

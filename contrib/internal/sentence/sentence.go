@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 // Of describes an event with its cause or effect.

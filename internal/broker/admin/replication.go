@@ -5,8 +5,8 @@ import (
 	"context"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

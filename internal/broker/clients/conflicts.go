@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 )
 
 // conflictGrace is how long members may differ without a warning, as equal consumers do while

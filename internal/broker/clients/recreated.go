@@ -3,7 +3,7 @@ package clients
 import (
 	"log/slog"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
-	"github.com/pocketmq/pocketmq/internal/brokerlist"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
+	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
-	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/store"
 )
 

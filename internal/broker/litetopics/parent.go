@@ -6,7 +6,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
+	"github.com/pocketmq/pocketmq/internal/concurrency/slowlock"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"

@@ -2,7 +2,7 @@ package logstate
 
 import (
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -10,7 +10,7 @@ import (
 	"io/fs"
 
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store"
 )
 

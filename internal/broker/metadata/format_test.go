@@ -13,7 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 
-	"github.com/pocketmq/pocketmq/internal/incarnation"
+	"github.com/pocketmq/pocketmq/internal/broker/incarnation"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

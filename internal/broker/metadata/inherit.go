@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
-	"github.com/pocketmq/pocketmq/internal/snapshot"
+	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

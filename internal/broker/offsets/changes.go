@@ -6,8 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/internal/snapshot"
+	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 )
 
 // cell holds a committed offset.

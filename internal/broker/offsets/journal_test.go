@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 )
 
 func TestALargeTableReopensAsItWasPersisted(t *testing.T) {

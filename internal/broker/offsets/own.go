@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/snapshot"
+	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
-	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 )
 
 // A lite pop is an ordered pop of the first of a client's lite topics that have a message. A group

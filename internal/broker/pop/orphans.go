@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/lastrun"
+	"github.com/pocketmq/pocketmq/internal/disk/lastrun"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 

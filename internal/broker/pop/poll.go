@@ -10,10 +10,10 @@ import (
 	"github.com/pocketmq/pocketmq/filter"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
-	"github.com/pocketmq/pocketmq/internal/lastrun"
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/concurrency/timers"
+	"github.com/pocketmq/pocketmq/internal/disk/lastrun"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/timers"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

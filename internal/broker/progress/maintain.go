@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
-	"github.com/pocketmq/pocketmq/internal/chaos"
+	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"

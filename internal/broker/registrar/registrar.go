@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/catchup"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
-	"github.com/pocketmq/pocketmq/internal/catchup"
+	"github.com/pocketmq/pocketmq/internal/concurrency/slowlock"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/deadline"
+	"github.com/pocketmq/pocketmq/internal/concurrency/deadline"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"

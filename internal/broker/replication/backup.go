@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 )
 
 // PrepareBackup gives a master what only its slaves hold: tables that it has lost, and offsets

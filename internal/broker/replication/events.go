@@ -6,9 +6,9 @@ import (
 	"log/slog"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
+	"github.com/pocketmq/pocketmq/internal/transport/neterr"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

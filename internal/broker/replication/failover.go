@@ -7,9 +7,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
+	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/risk"
-	"github.com/pocketmq/pocketmq/internal/snapshot"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )

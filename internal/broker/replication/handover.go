@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

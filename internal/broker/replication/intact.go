@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/remark"
-	"github.com/pocketmq/pocketmq/internal/risk"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"

@@ -12,10 +12,10 @@ import (
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
+	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/concurrency/slowlock"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/slowlock"
-	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )

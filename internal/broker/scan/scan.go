@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/pocketmq/pocketmq/filter"
-	"github.com/pocketmq/pocketmq/internal/originprops"
-	"github.com/pocketmq/pocketmq/internal/sql92"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/originprops"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/sql92"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/sql92"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/sql92"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 // The cache is limited by source text. A compiled expression is up to 100 times larger.

@@ -9,11 +9,11 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
-	"github.com/pocketmq/pocketmq/internal/originprops"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/originprops"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"

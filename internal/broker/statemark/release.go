@@ -3,7 +3,7 @@ package statemark
 import (
 	"encoding/binary"
 
-	"github.com/pocketmq/pocketmq/internal/originprops"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/originprops"
 )
 
 // Release returns a stored record as a client gets it: without its mark, and with its origin.

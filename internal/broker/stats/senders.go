@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 // recentSeconds is the number of whole seconds, before the current one, that Sender.Rate covers.

@@ -4,9 +4,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/metrics"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 )
 
 // Type is the type of a sent message. Java: TopicMessageType.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

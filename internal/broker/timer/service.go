@@ -8,9 +8,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/concurrency/slowlock"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/risk"
-	"github.com/pocketmq/pocketmq/internal/slowlock"
+	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/chaos"
+	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 )

@@ -9,10 +9,10 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/lastrun"
+	"github.com/pocketmq/pocketmq/internal/concurrency/slowlock"
+	"github.com/pocketmq/pocketmq/internal/disk/lastrun"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/settings"
-	"github.com/pocketmq/pocketmq/internal/slowlock"
+	"github.com/pocketmq/pocketmq/internal/node/settings"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -19,7 +19,7 @@ import (
 	"github.com/magiconair/properties"
 
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 // separator is the line between two servers in one file.

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/apache"
-	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 )
 
 // maxSlaves limits the slaves of a group, as the library does.

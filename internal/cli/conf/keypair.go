@@ -9,7 +9,7 @@ import (
 	"fmt"
 
 	"github.com/pocketmq/pocketmq/internal/cli/pkcs8"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 // KeyPassword decrypts a private key. The zero value is for a program that takes no password.

@@ -15,7 +15,7 @@ import (
 	"github.com/titanous/json5"
 
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 // The default ports of RocketMQ's proxy. It serves gRPC on both.

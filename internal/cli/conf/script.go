@@ -13,10 +13,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/dropin"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 // Script is the command line of RocketMQ's script mqnamesrv or mqbroker. It has that script's

@@ -15,8 +15,8 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )

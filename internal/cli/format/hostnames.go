@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/dropin"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
 )
 
 // hostNames replaces name lookups for -print-config. Each name gets a placeholder address

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/controller"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 	"github.com/pocketmq/pocketmq/store"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 func AccountCommand(env *command.Env) *cobra.Command {

@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

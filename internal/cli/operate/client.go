@@ -15,12 +15,12 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/dropin"
-	"github.com/pocketmq/pocketmq/internal/neterr"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
+	"github.com/pocketmq/pocketmq/internal/transport/neterr"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

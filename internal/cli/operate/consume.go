@@ -18,7 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/sql92"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/sql92"
 	"github.com/pocketmq/pocketmq/message"
 )
 

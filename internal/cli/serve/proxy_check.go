@@ -7,8 +7,8 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
-	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

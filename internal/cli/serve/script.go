@@ -12,13 +12,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/cli/storeuser"
-	"github.com/pocketmq/pocketmq/internal/dropin"
+	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

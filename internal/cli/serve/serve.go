@@ -20,14 +20,14 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/console"
-	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/datadir"
-	"github.com/pocketmq/pocketmq/internal/listen"
-	"github.com/pocketmq/pocketmq/internal/neterr"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
+	"github.com/pocketmq/pocketmq/internal/text/advice"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
+	"github.com/pocketmq/pocketmq/internal/transport/listen"
+	"github.com/pocketmq/pocketmq/internal/transport/neterr"
 	"github.com/pocketmq/pocketmq/store"
 )
 

@@ -13,14 +13,14 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/abspath"
-	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
-	"github.com/pocketmq/pocketmq/internal/datadir"
-	"github.com/pocketmq/pocketmq/internal/linkfault"
-	"github.com/pocketmq/pocketmq/internal/listen"
+	"github.com/pocketmq/pocketmq/internal/disk/abspath"
+	"github.com/pocketmq/pocketmq/internal/disk/datadir"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
+	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
+	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/transport/listen"
 )
 
 const (

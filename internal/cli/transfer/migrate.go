@@ -15,7 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/cli/operate"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/migrate"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"unicode/utf8"
 
-	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/disk/statefile"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
 // MaxBytes limits the total size of names and values, plus entryBytes per entry and

@@ -13,7 +13,7 @@ import (
 
 	"github.com/tidwall/wal"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 // SegmentName is the only file in a log file's directory: the WAL's name for a segment that starts at index 1.

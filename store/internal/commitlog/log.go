@@ -8,8 +8,8 @@ import (
 
 	"github.com/tidwall/wal"
 
-	"github.com/pocketmq/pocketmq/internal/remark"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 

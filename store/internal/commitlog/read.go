@@ -6,7 +6,7 @@ import (
 	"github.com/tidwall/wal"
 
 	"github.com/pocketmq/pocketmq/internal/bufpool"
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidwall/wal"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 // batchKeep is how many bytes of a batch buffer are kept for the next batch.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 const (

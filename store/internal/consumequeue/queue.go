@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 // ErrCorrupt reports that a block is not what was written, or contradicts an intact record. The queues can then be

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 const (

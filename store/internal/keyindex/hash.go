@@ -1,6 +1,6 @@
 package keyindex
 
-import "github.com/pocketmq/pocketmq/internal/javahash"
+import "github.com/pocketmq/pocketmq/internal/rocketmq/javahash"
 
 // TopicHash returns the hash of "topic#", the prefix for [KeyHash].
 func TopicHash(topic string) uint32 { return javahash.Extend(javahash.Extend(0, topic), "#") }

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/javahash"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/javahash"
 )
 
 // The rows were made by RocketMQ's IndexFile.indexKeyHashMethod.

@@ -7,7 +7,7 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 const (

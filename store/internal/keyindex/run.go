@@ -11,7 +11,7 @@ import (
 	"sort"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 )
 
 // A run is a table on disk, sorted by hash, then position. Numbers are big-endian, sizes are

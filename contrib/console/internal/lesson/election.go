@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 // electionSteps show which replica may become master.

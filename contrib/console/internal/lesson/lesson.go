@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 // Lesson describes a lesson. Start runs it.

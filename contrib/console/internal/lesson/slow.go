@@ -8,8 +8,8 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/fault"
-	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/produce"
+	"github.com/pocketmq/pocketmq/internal/client/produce"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

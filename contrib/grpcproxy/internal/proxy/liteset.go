@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/concurrency/slowlock"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

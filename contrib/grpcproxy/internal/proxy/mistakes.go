@@ -3,7 +3,7 @@ package proxy
 import (
 	"log/slog"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 )
 
 // Tolerates reports whether to serve a request that Apache's proxy would not. If so, it warns once

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/produce"
-	"github.com/pocketmq/pocketmq/internal/recall"
+	"github.com/pocketmq/pocketmq/internal/client/produce"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/recall"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -11,9 +11,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/internal/produce"
-	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/internal/client/produce"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
-	"github.com/pocketmq/pocketmq/internal/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 //go:embed zh.json

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 // stall is how long a handler waits while its queue goes to another process.

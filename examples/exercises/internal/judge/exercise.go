@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
-	"github.com/pocketmq/pocketmq/internal/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 // exercise is a task, and the scenarios that judge it.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
-	"github.com/pocketmq/pocketmq/internal/i18n"
+	"github.com/pocketmq/pocketmq/internal/text/i18n"
 )
 
 const (

@@ -1,0 +1,453 @@
+package produce
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/concurrency/deadline"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// delivery is the retry state of one send. One goroutine uses it.
+type delivery struct {
+	p   *Producer
+	ctx context.Context // the caller's
+	out *outgoing
+
+	attempts int // limit
+	used     int // attempts refused during a failover do not count
+	retries  int // already added to the producer's counter
+
+	route  []message.Queue // queue was chosen from it
+	queue  message.Queue   // of the last attempt
+	master string          // its broker's address at that time
+
+	tried        []attempt
+	routeErr     error         // why the last queue selection failed
+	skipped      []string      // broker groups found failing over since the last pause
+	pause        time.Duration // length of the next pause
+	skippedPause bool          // the last pause was skipped
+
+	electionChecked bool // see allowForElection
+}
+
+// attempt records one failed attempt.
+type attempt struct {
+	broker string
+	err    error
+}
+
+// deliver performs a synchronous send within SendTimeout.
+func (p *Producer) deliver(ctx context.Context, out *outgoing) (*Result, error) {
+	p.inFlight.Add(1)
+	defer p.inFlight.Add(-1)
+	res, err := p.deliverUntil(ctx, out, out.req.BornTime.Add(p.cfg.SendTimeout))
+	p.Metrics.observe(time.Since(out.req.BornTime), res != nil || err == nil)
+	return res, err
+}
+
+// deliverUntil tries brokers until one has stored the message.
+// Java: DefaultMQProducerImpl.sendDefaultImpl.
+func (p *Producer) deliverUntil(ctx context.Context, out *outgoing, until time.Time) (*Result, error) {
+	contexts := new([2]deadline.Context) // never reused: a callee may keep a context
+	out.budget, out.first = &contexts[0], &contexts[1]
+	out.budget.Set(ctx, until)
+	defer contexts[0].End()
+	defer func() { out.budget.End() }() // allowForElection may replace it
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("nothing was sent: %w", err)
+	}
+	if key := out.target.key; key != "" && !out.async && !p.pipeline.awaitStream(out.budget, stream{topic: out.req.Topic, key: key}) {
+		return nil, p.withCause(ctx, out.budget, "nothing was sent: earlier asynchronous sends with the same sharding key have not ended")
+	}
+	d := delivery{p: p, ctx: ctx, out: out, attempts: 1, pause: client.FirstMasterPause}
+	if !out.req.Oneway {
+		d.attempts += max(p.cfg.Retries, 0)
+	}
+	for d.hasAttempt() {
+		switch err := d.choose(); {
+		case err == nil:
+			res, err := d.attempt()
+			if res != nil || err == nil {
+				d.coverEarlierAttempts(res)
+				return res, err
+			}
+			if !d.prepareRetry(err) {
+				return nil, d.failure()
+			}
+		case errors.Is(err, protocol.ErrIllegalMessage): // invalid Target
+			return nil, err
+		case errors.Is(err, errNoMaster) && !out.req.Oneway:
+			d.routeErr = err
+			d.allowForElection()
+			d.pauseUnless(p.renewRoute(out.budget, out.req.Topic))
+		default:
+			d.routeErr = err
+			return nil, d.failure()
+		}
+	}
+	return nil, d.failure()
+}
+
+// hasAttempt reports whether an attempt and time for it remain. The first attempt is
+// always made.
+func (d *delivery) hasAttempt() bool {
+	if len(d.tried) == 0 && d.routeErr == nil {
+		return true
+	}
+	return d.used < d.attempts && !d.ended()
+}
+
+// ended reports whether the send timed out or the producer was closed.
+func (d *delivery) ended() bool {
+	return d.out.budget.Err() != nil || d.p.ctx.Err() != nil
+}
+
+// choose selects the queue of the next attempt, on another broker if the target allows
+// it. errNoMaster is temporary.
+func (d *delivery) choose() (err error) {
+	fixed := d.out.target.fixed()
+	if fixed && len(d.tried) > 0 {
+		return nil
+	}
+	p, ctx, topic := d.p, d.out.budget, d.out.req.Topic
+	if to := d.out.target; to.Readable {
+		if route := p.client.Cached(topic); route != nil && slices.Contains(route.Subscribe, *to.Queue) {
+			d.route, d.queue = route.Subscribe, *to.Queue
+			return nil
+		}
+	}
+	if d.route, err = p.publishRoute(ctx, d.out); err != nil {
+		return err
+	}
+	if q := d.out.target.Queue; q != nil && !slices.Contains(d.route, *q) && !p.masterless(*q) {
+		p.refreshRoute(ctx, topic) // it may have been added since
+		if d.route, err = p.publishRoute(ctx, d.out); err != nil {
+			return err
+		}
+	}
+	from := d.route
+	if len(d.tried) > 0 && !fixed {
+		from = d.retryQueues()
+	}
+	if d.out.reply != nil && len(d.tried) == 0 {
+		from = d.out.reply.prefer(from)
+	}
+	if q := d.out.target.first; q.BrokerName != "" && len(d.tried) == 0 && (fixed || slices.Contains(from, q)) {
+		d.queue = q
+		return nil
+	}
+	d.queue, err = p.choose(d.out, from, d.queue.BrokerName)
+	return err
+}
+
+// retryQueues narrows the route for a retry. As long as a queue remains, it leaves out the
+// broker groups that are failing over, and then those already tried.
+func (d *delivery) retryQueues() []message.Queue {
+	var tried []string
+	for _, a := range d.tried {
+		tried = append(tried, a.broker)
+	}
+	queues := d.route
+	for _, avoid := range [...][]string{d.skipped, tried} {
+		if rest := except(queues, avoid); len(rest) > 0 {
+			queues = rest
+		}
+	}
+	return queues
+}
+
+// attempt sends once, within AttemptTimeout or its share of the remaining time.
+func (d *delivery) attempt() (*Result, error) {
+	p := d.p
+	if d.used > d.retries {
+		p.retried.Add(1)
+		d.retries = d.used
+	}
+	if d.out.isRequest {
+		p.client.ExpectReplies(d.out.budget, d.queue.BrokerName, min(connectWait, d.left(time.Now())/4))
+	}
+	born := d.out.req.BornTime
+	now, try := born.Add(time.Since(born)), d.out.first // one clock reading less than time.Now
+	if len(d.tried) > 0 {
+		try = new(deadline.Context)
+	}
+	limit := p.cfg.AttemptTimeout
+	if limit == 0 {
+		limit = d.left(now) / time.Duration(d.attempts-d.used)
+	}
+	try.Set(d.out.budget, now.Add(limit))
+	defer try.End()
+	d.master, _ = p.client.MasterAddr(d.queue.BrokerName)
+	res, err := d.sendOnce(try)
+	p.report(d.ctx, d.out, d.queue.BrokerName, res != nil, err, now)
+	return res, err
+}
+
+// left returns the remaining time of the send.
+func (d *delivery) left(now time.Time) time.Duration {
+	until, _ := d.out.budget.Deadline()
+	return until.Sub(now)
+}
+
+// prepareRetry records a failed attempt. If a retry may help, it waits until one is due
+// and returns true.
+func (d *delivery) prepareRetry(err error) bool {
+	d.p.setbacks.Add(1)
+	d.tried = append(d.tried, attempt{d.queue.BrokerName, err})
+	if d.out.reply != nil && errors.Is(err, protocol.ErrNotFound) {
+		return d.seekRequester()
+	}
+	failover := failingOver(err) && !d.out.req.Oneway
+	if !failover {
+		d.used++
+	}
+	if !retriable(err) {
+		return false
+	}
+	if routeSuspect(err) {
+		d.p.client.Suspect()
+	}
+	if d.out.transactional() && uncertain(err) {
+		// A retry could leave two prepared records, and a check would commit the second.
+		d.out.maybeStored = true
+		return false
+	}
+	switch {
+	case failover || len(d.skipped) > 0:
+		d.skipGroup(err)
+	case d.out.relayed && client.IsServerError(err) && !errors.Is(err, protocol.ErrNotMaster) && (d.out.target.fixed() || oneBroker(d.route)):
+		return false // the proxy's client retries that broker itself
+	case d.used < d.attempts && d.sameGroupNext(err):
+		d.awaitNewMaster(err)
+	}
+	return true
+}
+
+// skipGroup directs the next attempt to another broker group. After the last group it
+// pauses and starts over. A group that is failing over stores nothing, so repeating the
+// request is safe.
+func (d *delivery) skipGroup(err error) {
+	d.skipped = append(d.skipped, d.queue.BrokerName)
+	if !d.out.target.fixed() && len(except(d.route, d.skipped)) > 0 {
+		return
+	}
+	if d.skipped = nil; failingOver(err) && !errors.Is(err, protocol.ErrNotEnoughReplicas) {
+		d.allowForElection()
+	}
+	d.pauseUnless(d.masterChanged())
+}
+
+// pauseUnless pauses unless the route changed, but at least every second time: name
+// servers that disagree report a change on every lookup.
+func (d *delivery) pauseUnless(routeChanged bool) {
+	if d.skippedPause = routeChanged && !d.skippedPause; !d.skippedPause {
+		d.wait(d.pause)
+	}
+}
+
+// sameGroupNext reports whether the next attempt goes to the same broker group, whose
+// master may be changing.
+func (d *delivery) sameGroupNext(err error) bool {
+	if d.out.target.fixed() {
+		return true
+	}
+	return oneBroker(d.route) && (errors.Is(err, protocol.ErrNotMaster) || !client.IsServerError(err))
+}
+
+// awaitNewMaster reloads the route. If the master is gone, it waits one attempt's share
+// of the time for a new one. Otherwise refusals would use up all attempts at once.
+func (d *delivery) awaitNewMaster(err error) {
+	gone := d.out.target.fixed() && errors.Is(err, protocol.ErrUnreachable) || errors.Is(err, protocol.ErrNotMaster)
+	now := time.Now()
+	share := now.Add(d.left(now) / time.Duration(d.attempts-d.used+1))
+	for !d.masterChanged() && gone && time.Now().Before(share) && !d.ended() {
+		d.wait(min(d.pause, time.Until(share)))
+	}
+}
+
+// masterChanged reloads the route and reports whether the queue has a new master.
+func (d *delivery) masterChanged() bool {
+	d.p.renewRoute(d.out.budget, d.queue.Topic)
+	addr, ok := d.p.client.MasterAddr(d.queue.BrokerName)
+	return ok && addr != d.master
+}
+
+// wait sleeps until the pause, the send or the producer ends, and doubles the pause.
+func (d *delivery) wait(pause time.Duration) {
+	d.pause = min(2*pause, client.MaxMasterPause)
+	t := time.NewTimer(pause)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-d.out.budget.Done():
+	case <-d.p.ctx.Done():
+	}
+}
+
+// failure builds the error of a send from its attempts and the avoided brokers.
+func (d *delivery) failure() error {
+	p := d.p
+	took := time.Since(d.out.req.BornTime)
+	var kinds []error
+	text := "send failed"
+	if len(d.tried) > 0 {
+		var each []string
+		for _, a := range d.tried {
+			t := a.err.Error()
+			if !strings.Contains(t, a.broker) {
+				t = a.broker + ": " + t
+			}
+			if slices.Contains(each, t) {
+				continue
+			}
+			each = append(each, t)
+			kinds = append(kinds, a.err)
+		}
+		if !d.out.target.fixed() {
+			each = append(each, p.avoided(d.route, d.tried)...)
+		}
+		plural := "s"
+		if len(d.tried) == 1 {
+			plural = ""
+		}
+		text = fmt.Sprintf("send failed after %d attempt%s in %v: %s", len(d.tried), plural, took.Round(time.Millisecond), strings.Join(each, "; "))
+	} else if d.routeErr != nil {
+		text = "send failed: " + d.routeErr.Error()
+		kinds = append(kinds, d.routeErr)
+	}
+	return p.withCause(d.ctx, d.out.budget, text, kinds...)
+}
+
+// withCause builds an error that also reports Close, or the end of the caller's ctx or
+// of the SendTimeout budget.
+func (p *Producer) withCause(ctx, budget context.Context, text string, kinds ...error) error {
+	switch {
+	case p.ctx.Err() != nil:
+		text += "; " + p.Life.Name + " was closed during the call"
+		kinds = append(kinds, protocol.ErrClosed)
+	case ctx.Err() != nil:
+		kinds = append(kinds, ctx.Err())
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			kinds = append(kinds, protocol.ErrTimeout)
+		}
+	case budget.Err() != nil:
+		kinds = append(kinds, protocol.ErrTimeout)
+		text += fmt.Sprintf(" (ProducerConfig.SendTimeout is %v)", p.cfg.SendTimeout)
+	}
+	return protocol.Tagged(text, kinds...)
+}
+
+// except returns the queues that are not on the given broker groups.
+func except(queues []message.Queue, brokers []string) []message.Queue {
+	return slices.DeleteFunc(slices.Clone(queues), func(q message.Queue) bool { return slices.Contains(brokers, q.BrokerName) })
+}
+
+// oneBroker reports whether all queues are on one broker group.
+func oneBroker(queues []message.Queue) bool {
+	return len(queues) > 0 && !slices.ContainsFunc(queues, func(q message.Queue) bool { return q.BrokerName != queues[0].BrokerName })
+}
+
+// failingOver reports whether a send was refused, with nothing stored, because its
+// broker group lacks a master or in-sync slaves, or its master is shutting down.
+func failingOver(err error) bool {
+	if errors.Is(err, errNoMaster) || errors.Is(err, protocol.ErrNotEnoughReplicas) || client.ErrorCode(err) == protocol.GoAway {
+		return true
+	}
+	var e *protocol.Error
+	return errors.As(err, &e) && e.Code == protocol.ServiceNotAvailable && strings.HasPrefix(e.Remark, protocol.RemarkRole)
+}
+
+// sendOnce sends to the master of the queue's broker group. ctx is the attempt's.
+func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
+	p, out, queue, addr := d.p, d.out, d.queue, d.master
+	if addr == "" {
+		return nil, fmt.Errorf("broker %s has %w", queue.BrokerName, errNoMaster)
+	}
+	out.req.QueueID = queue.QueueID
+	if out.timer {
+		if err := p.requireTimers(ctx, addr); err != nil {
+			return nil, err
+		}
+	}
+	if out.target.priority > 0 {
+		err := p.requirePriorities(ctx, addr, queue)
+		if err != nil {
+			return nil, err
+		}
+	}
+	conn, err := p.client.Broker(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	if p.cfg.AttemptTimeout == 0 && d.waitsToTheEnd(conn) {
+		ctx = out.budget // the attempt's share limits only the dial
+	}
+	var resp *protocol.SendMessageResponse
+	switch {
+	case out.reply != nil:
+		resp, err = client.Call(ctx, p.client, addr, &protocol.SendReplyRequest{Message: out.req})
+	case out.shareable:
+		resp, err = p.sendShared(ctx, d.ctx, destination{queue.BrokerName, addr, out.req.Topic, queue.QueueID}, &out.req, new(protocol.SendMessageResponse))
+	default:
+		resp, err = client.CallOn(ctx, p.client, addr, conn, &out.req)
+	}
+	if err != nil && resp == nil {
+		return nil, p.sendError(queue.BrokerName, &out.req, err)
+	}
+	if out.req.Oneway {
+		return nil, nil
+	}
+	out.result = Result{
+		MsgID: out.msgID, MsgIDs: out.msgIDs, OffsetMsgID: resp.MsgID, RecallHandle: resp.RecallHandle, Region: resp.Region, TraceOn: resp.TraceOn,
+		Queue: message.Queue{Topic: queue.Topic, BrokerName: queue.BrokerName, QueueID: resp.QueueID}, QueueOffset: resp.QueueOffset,
+		of: out,
+	}
+	return &out.result, err
+}
+
+// waitsToTheEnd reports whether the attempt may use all the remaining time, because a
+// retry after a timeout would only add a copy. A transaction is not retried then. A
+// RocketMQ broker still serves the abandoned request, so only another broker can help.
+func (d *delivery) waitsToTheEnd(conn protocol.Conn) bool {
+	if d.out.transactional() {
+		return true
+	}
+	if s, ok := conn.(interface{ ServesAbandoned() bool }); !ok || !s.ServesAbandoned() {
+		return false
+	}
+	return d.out.target.fixed() || !slices.ContainsFunc(d.route, func(q message.Queue) bool {
+		return q.BrokerName != d.queue.BrokerName && !d.mayHave(q.BrokerName)
+	})
+}
+
+// mayHave reports whether an earlier attempt at a broker group got no response.
+func (d *delivery) mayHave(broker string) bool {
+	return slices.ContainsFunc(d.tried, func(a attempt) bool { return a.broker == broker && errors.Is(a.err, protocol.ErrUnknownOutcome) })
+}
+
+// retriable is true for transport failures and Java's retryResponseCodes, except a denial
+// and a refusal for size.
+func retriable(err error) bool {
+	if errors.Is(err, protocol.ErrAccessDenied) || errors.Is(err, protocol.ErrMessageTooLarge) {
+		return false
+	}
+	switch client.ErrorCode(err) {
+	case protocol.TopicNotExist, protocol.SystemBusy, protocol.NoPermission, protocol.NoBuyerID, protocol.NotInCurrentUnit:
+		return true
+	}
+	return routeSuspect(err)
+}
+
+// routeSuspect reports whether err may be due to a change of master.
+func routeSuspect(err error) bool {
+	code := client.ErrorCode(err)
+	return !client.IsServerError(err) || code == protocol.ServiceNotAvailable || code == protocol.GoAway ||
+		code == protocol.SystemError && !errors.Is(err, protocol.ErrAccessDenied)
+}
