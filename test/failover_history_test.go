@@ -32,7 +32,7 @@ import (
 var (
 	failoverKind  = flag.String("failover.kind", "", "only the kinds of TestFailoverHistories whose names begin so")
 	failoverFor   = flag.Duration("failover.for", 5*time.Second, "how long TestFailoverInRealTime runs")
-	failoverBreak = flag.String("failover.break", "", "numbers of rules in ha/guard.go to disable, such as 8,20; with the build tag mutate")
+	failoverBreak = flag.String("failover.break", "", "numbers of rules in ha/mutation_guards.go to disable, such as 8,20; with the build tag mutate")
 	historyFile   = flag.String("history.file", "", "check this history again")
 )
 
