@@ -153,7 +153,8 @@ func (a *Admin) BrokerStats(ctx context.Context) ([]BrokerStats, error) {
 		}
 		return errors.Join(err, node.Each(brokers, func(s *BrokerStats) error {
 			resp, err := admin.Request(ctx, a.impl, s.Addr, &protocol.GetRuntimeInfoRequest{})
-			if s.Err = err; err == nil {
+			s.Err = err
+			if err == nil {
 				s.parse(resp.Values)
 			}
 			return nil

@@ -115,7 +115,8 @@ func (a *Admin) CreateGroup(ctx context.Context, g GroupConfig) error {
 	return a.withTimeout(ctx, "create group "+g.Name, func(ctx context.Context) error {
 		if binding.Parent != "" {
 			old, err := a.impl.GroupAttributes(ctx, g.Name)
-			if c.Attributes = binding.Changes(old); err != nil {
+			c.Attributes = binding.Changes(old)
+			if err != nil {
 				return err
 			}
 		}

@@ -112,7 +112,8 @@ func chainSend(list []SendInterceptor, group, clientID, ns string) produce.Inter
 		var dones []func(SendOutcome)
 		observer := func(r *produce.Result, err error) {
 			var o SendOutcome
-			if o.Result, o.Err = sendResult(r, err); r != nil {
+			o.Result, o.Err = sendResult(r, err)
+			if r != nil {
 				o.Region, o.TraceOn = r.Region, r.TraceOn
 				if transactional {
 					o.Result.TransactionID, o.Result.TransactionState = r.MsgID, r.State

@@ -99,7 +99,8 @@ func newSimpleConsumer(cfg SimpleConsumerConfig, events *emitter) (*SimpleConsum
 }
 
 func checkInvisible(p *configErrors, d *time.Duration) {
-	if positive(p, "InvisibleDuration", d, defaultInvisibleDuration); *d > 0 && (*d < time.Millisecond || *d > protocol.MaxInvisible) {
+	positive(p, "InvisibleDuration", d, defaultInvisibleDuration)
+	if *d > 0 && (*d < time.Millisecond || *d > protocol.MaxInvisible) {
 		p.add("InvisibleDuration is %v, must be between 1ms and %v", *d, protocol.MaxInvisible)
 	}
 }

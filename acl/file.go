@@ -245,7 +245,8 @@ func addrs(to *[]string) reader {
 func perms(to *map[string]Perm) reader {
 	return list(scalar(func(text string) error {
 		name, value, ok := strings.Cut(text, "=")
-		if name = strings.TrimSpace(name); !ok {
+		name = strings.TrimSpace(name)
+		if !ok {
 			return errors.New("expected name=permission, such as orders=PUB|SUB")
 		}
 		if _, repeated := (*to)[name]; repeated {

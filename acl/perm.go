@@ -52,7 +52,8 @@ func (p Perm) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
 
 // UnmarshalText is ParsePerm. Empty text is unset.
 func (p *Perm) UnmarshalText(text []byte) (err error) {
-	if *p = 0; len(text) > 0 {
+	*p = 0
+	if len(text) > 0 {
 		*p, err = ParsePerm(string(text))
 	}
 	return err

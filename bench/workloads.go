@@ -74,7 +74,8 @@ func (t trial) senders(n int) (float64, error) {
 		all.Go(func() {
 			body, sent := t.body(), int64(0)
 			for at := time.Since(begin); at < window && errs[i] == nil; at = time.Since(begin) {
-				if errs[i] = t.send(body); at >= 0 {
+				errs[i] = t.send(body)
+				if at >= 0 {
 					sent++
 				}
 			}

@@ -127,7 +127,8 @@ func BenchmarkCatchUp(b *testing.B) {
 			n := int64(0)
 			for {
 				k, err := c.Read(buf)
-				if n += int64(k); err == io.EOF {
+				n += int64(k)
+				if err == io.EOF {
 					break
 				}
 			}

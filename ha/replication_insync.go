@@ -335,7 +335,8 @@ const slowPause = 4
 func (s *InSync) timeAck(now time.Time, f *slave) {
 	switch {
 	case now.Sub(f.markAt) <= cmp.Or(f.within, s.cfg.AckWithin):
-		if f.within = 0; !f.lateSince.IsZero() {
+		f.within = 0
+		if !f.lateSince.IsZero() {
 			f.lateSince, f.notBefore, f.slow = time.Time{}, time.Time{}, false
 		}
 	case f.lateSince.IsZero():

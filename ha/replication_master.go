@@ -532,7 +532,8 @@ func (s *Slaves) remind() {
 		}
 		return false
 	})
-	if s.reminder = nil; next < math.MaxInt64 {
+	s.reminder = nil
+	if next < math.MaxInt64 {
 		s.reminder = time.AfterFunc(next, s.remind)
 	}
 }

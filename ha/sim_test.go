@@ -597,7 +597,8 @@ func (n *simNode) act() {
 		switch a.Do {
 		case DoFence, DoSet, DoRefused:
 		default:
-			if d = int64(n.s.rng.IntN(4)) * ms; !n.s.cfg.calm && !n.s.quiet && n.s.rng.IntN(20) == 0 {
+			d = int64(n.s.rng.IntN(4)) * ms
+			if !n.s.cfg.calm && !n.s.quiet && n.s.rng.IntN(20) == 0 {
 				d = int64(n.s.rng.IntN(300)) * ms
 			}
 		}

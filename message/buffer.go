@@ -53,7 +53,8 @@ func (b *ExtBuffer) Decode(c *Codec, rec []byte, brokerName, topic string) (*Ext
 	if err := d.decode(&e.keyedExt, v, &at); err != nil {
 		return nil, err
 	}
-	if e.properties, e.body = e.Properties, e.Body; len(e.Properties) == 0 {
+	e.properties, e.body = e.Properties, e.Body
+	if len(e.Properties) == 0 {
 		e.Properties = nil
 	}
 	return &e.Ext, nil

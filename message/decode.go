@@ -219,7 +219,8 @@ func (e *Ext) fill(one *[1]string, ignored string) (unused string) {
 			if e.Properties == nil {
 				e.Properties = make(map[string]string)
 			}
-			if e.Properties[name] = value; name == lite.Property {
+			e.Properties[name] = value
+			if name == lite.Property {
 				e.LiteTopic = value
 			}
 		}

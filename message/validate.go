@@ -34,7 +34,8 @@ func (m *Message) Validate() error {
 	var problems []string
 	count := 0
 	add := func(format string, args ...any) {
-		if count++; count <= 256 { // only a few are shown, and a message may have any number
+		count++
+		if count <= 256 { // only a few are shown, and a message may have any number
 			problems = append(problems, fmt.Sprintf(format, args...))
 		}
 	}

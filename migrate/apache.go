@@ -174,7 +174,8 @@ func (all deliveries) add(rec record, revived bool) error {
 				offsets = append(offsets, r.Start+distance)
 			}
 		}
-		if u = (&unfinished{attempts: 1, due: time.UnixMilli(r.PopTime + r.Invisible)}); r.Suspended {
+		u = (&unfinished{attempts: 1, due: time.UnixMilli(r.PopTime + r.Invisible)})
+		if r.Suspended {
 			u.attempts = 0
 		}
 	case "ack":

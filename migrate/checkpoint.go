@@ -73,7 +73,8 @@ func (s *site) listKV(ctx context.Context, namespace string, f func(key, value s
 		r, err := protocol.Call(ctx, conn, &protocol.ListKVConfigRequest{Namespace: namespace})
 		mu.Lock()
 		defer mu.Unlock()
-		if responded = responded || err == nil || rejected(err); err == nil { // an empty namespace is rejected
+		responded = responded || err == nil || rejected(err)
+		if err == nil { // an empty namespace is rejected
 			for key, value := range r.Table {
 				f(key, value)
 			}

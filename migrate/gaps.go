@@ -34,7 +34,8 @@ func (s *stream) fill(ctx context.Context, w *writer, rec record, o origin) erro
 	before := w.ends[s.to]
 	err = w.sendOne(ctx, s.to, out)
 	stored := w.ends[s.to] > before && !s.DryRun
-	if s.countRemaining(rec, stored); stored {
+	s.countRemaining(rec, stored)
+	if stored {
 		s.warn("topic %s: messages that an earlier run has not carried are stored after their successors", rec.topic)
 		s.timers.add(rec.timerID(o), "")
 		s.timers.hasImports.Store(true)

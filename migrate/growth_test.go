@@ -55,7 +55,8 @@ func importOverHalf(t testing.TB, lines int) func() {
 	var all, half strings.Builder
 	for i := range lines {
 		line := fmt.Sprintf(`{"topic":"orders","id":"%032X","body":"order %d"}`+"\n", i, i)
-		if all.WriteString(line); i%2 == 0 {
+		all.WriteString(line)
+		if i%2 == 0 {
 			half.WriteString(line)
 		}
 	}

@@ -57,7 +57,8 @@ func history(t *testing.T, rec *testenv.Run) {
 			fault := to.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: time.Duration(1+random.IntN(300)) * time.Millisecond, DropReply: random.IntN(4) == 0})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(random.IntN(4000))*time.Millisecond)
 			_, err := migrate.Run(ctx, from.endpoint(), to.endpoint(), migrate.Options{})
-			if rec.Op("migrate with a deadline: %v", err); err != nil {
+			rec.Op("migrate with a deadline: %v", err)
+			if err != nil {
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 			}
 			cancel()

@@ -104,7 +104,8 @@ func (im *importer) run(ctx context.Context, r io.Reader) error {
 	lines.Split(newLineSplitter())
 	n, err := 0, error(nil)
 	for err == nil && lines.Scan() {
-		if n++; n%pullMessages == 0 {
+		n++
+		if n%pullMessages == 0 {
 			im.advance(pullMessages)
 		}
 		err = cmp.Or(ctx.Err(), lines.Err()) // a failed read leaves a partial line
@@ -113,7 +114,8 @@ func (im *importer) run(ctx context.Context, r io.Reader) error {
 		}
 	}
 	if err == nil && lines.Err() != nil {
-		if n, err = n+1, lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+		n, err = n+1, lines.Err()
+		if errors.Is(err, bufio.ErrTooLong) {
 			err = badLine(fmt.Errorf("it is longer than %d MiB", maxLine>>20))
 		}
 	}
@@ -164,7 +166,8 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 		return nil
 	}
 	delete(im.unused, l.Topic)
-	if l.moveTo(cmp.Or(im.Into, l.Topic)); im.NewIDs {
+	l.moveTo(cmp.Or(im.Into, l.Topic))
+	if im.NewIDs {
 		l.renew()
 	}
 	if err := checkTopic(l.Topic); err != nil {
@@ -198,7 +201,8 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 		c.Target = 1
 	}
 	if l.DeliverAt.IsZero() {
-		if im.count(l.Topic, c, Count{}); found != absent {
+		im.count(l.Topic, c, Count{})
+		if found != absent {
 			return nil
 		}
 		if !isNew {

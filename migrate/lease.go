@@ -63,7 +63,8 @@ func (m *migration) withLease(ctx context.Context, f func(context.Context) error
 	})
 	err := f(held)
 	stop()
-	if renewing.Wait(); lost != nil {
+	renewing.Wait()
+	if lost != nil {
 		return lost
 	}
 	return err

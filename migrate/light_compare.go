@@ -27,7 +27,8 @@ type lightBacklog struct {
 // findLightBacklogs runs between two copies: the first finds names of light queues, and the second
 // reaches the ends that it notes.
 func (m *migration) findLightBacklogs(ctx context.Context) error {
-	if m.lightBacklogs = nil; m.DryRun {
+	m.lightBacklogs = nil
+	if m.DryRun {
 		return nil
 	}
 	names := setOf(slices.Collect(maps.Keys(m.readers)))
@@ -126,7 +127,8 @@ func (m *migration) compareLightBacklog(b *lightBacklog, ctx context.Context) er
 	originals := make(map[string]*lightOriginal) // by message ID
 	if err := r.each(ctx, func(rec record) error {
 		o := cmp.Or(originals[rec.id()], new(lightOriginal))
-		if originals[rec.id()] = o; rec.offset < b.end && (len(m.Topics) == 0 || m.carries(rec.topic)) {
+		originals[rec.id()] = o
+		if rec.offset < b.end && (len(m.Topics) == 0 || m.carries(rec.topic)) {
 			o.expected = true
 			for _, k := range b.marks {
 				if _, unfinished := k.state(rec, rec.offset); unfinished {

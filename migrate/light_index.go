@@ -84,7 +84,8 @@ func (x lightIndex) has(ctx context.Context, p lightPlace, rec record) (bool, er
 		if err != nil {
 			return false, err
 		}
-		if held = (lightRange{first: r.first, end: r.end}); r.first < r.end {
+		held = (lightRange{first: r.first, end: r.end})
+		if r.first < r.end {
 			if oldest, err := at(r.first); err != nil {
 				return false, err
 			} else if oldest.View != nil {
@@ -120,7 +121,8 @@ func (s *stream) leaveDeleted(ctx context.Context, rec record, out *outgoing) (s
 		}
 	}
 	if len(dropped) > 0 {
-		if out.properties = message.AppendWithout(nil, string(out.properties), dropped...); len(names) > 0 {
+		out.properties = message.AppendWithout(nil, string(out.properties), dropped...)
+		if len(names) > 0 {
 			out.addProperty(message.PropInnerMultiDispatch, strings.Join(names, ","), s.to)
 		}
 	}

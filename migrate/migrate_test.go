@@ -640,7 +640,8 @@ func TestDeletedDeadLettersAndWaitsMove(t *testing.T) {
 		from.send(0, 6)
 		co, err := from.StartConsumer(ctx, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: map[string]pocketmq.Filter{"orders": {}}, Concurrency: 1,
 			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
-				if time.Sleep(time.Millisecond); string(m.Body) == "5" {
+				time.Sleep(time.Millisecond)
+				if string(m.Body) == "5" {
 					return pocketmq.RetryIn(assert.AnError, 47*time.Minute)
 				}
 				return pocketmq.DeadLetter(assert.AnError)

@@ -74,7 +74,8 @@ func (p *placement) add(rec record, u *unfinished, open bool) {
 	}
 	// An ordered POP finishes nothing after its first message, so only this rule could reorder a key.
 	keyed := !p.to.current && rec.has(message.PropShardingKey)
-	if p.entries = append(p.entries, e); (e.failed || time.Until(e.due) > 0) && !keyed {
+	p.entries = append(p.entries, e)
+	if (e.failed || time.Until(e.due) > 0) && !keyed {
 		p.inWindow, p.end = len(p.entries), rec.offset+1
 	}
 }
@@ -207,7 +208,8 @@ func (m *migration) commit(p *placement, ctx context.Context) error {
 	if p.end > 0 {
 		q.Window = &protocol.Window{Position: p.first.position, End: p.end, Unfinished: make(map[int64]int32), Due: make(map[int64]time.Time)}
 		for _, e := range p.entries[:p.inWindow] {
-			if q.Window.Unfinished[e.offset] = e.attempts; time.Until(e.due) > 0 {
+			q.Window.Unfinished[e.offset] = e.attempts
+			if time.Until(e.due) > 0 {
 				q.Window.Due[e.offset] = e.due
 			}
 		}
@@ -250,7 +252,8 @@ func (r *retrier) empty(ctx context.Context, p *placement) error {
 			continue
 		}
 		out := copyOf(rec, r.target, to, nil)
-		if out.attempts = e.attempts; !rec.has(message.PropRetryTopic) {
+		out.attempts = e.attempts
+		if !rec.has(message.PropRetryTopic) {
 			out.addProperty(message.PropRetryTopic, original, to)
 		}
 		rec.topic = to.topic

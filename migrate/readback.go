@@ -54,7 +54,8 @@ func (a *arrival) match(rec record) match {
 			a.duplicates++
 			return match{duplicate: true}
 		}
-		if s.copiesEnd = max(s.copiesEnd, rec.offset+1); o.offset < s.reader.end && !s.copied.replaced(o) {
+		s.copiesEnd = max(s.copiesEnd, rec.offset+1)
+		if o.offset < s.reader.end && !s.copied.replaced(o) {
 			kept := o.offset >= s.reader.first
 			return match{marks: s.marks, offset: o.offset, atSource: kept, counted: kept}
 		}
@@ -122,7 +123,8 @@ func (a *arrival) readBack(ctx context.Context) error {
 				p.name, p.absent, s.from)
 		}
 		next := r.end
-		if p.queueEnd = r.end; p.first != nil {
+		p.queueEnd = r.end
+		if p.first != nil {
 			next = p.first.offset
 		}
 		if p.commits && next > max(p.from, 0) {

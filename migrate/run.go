@@ -300,7 +300,8 @@ func (m *migration) finish(ctx context.Context) error {
 			}
 		}
 	}()
-	if m.warnOfHashes(); m.DryRun {
+	m.warnOfHashes()
+	if m.DryRun {
 		for _, s := range m.allStreams() {
 			m.count(s.from.topic, Count{Source: s.read, Target: s.present}, Count{})
 		}
@@ -329,7 +330,8 @@ func (m *migration) finish(ctx context.Context) error {
 			m.warn("topic %s also has %d messages at the target that are not known as the source's", topic, others)
 		}
 		c.Target = min(c.Target, c.Source) // the source may have compacted some
-		switch m.count(topic, c, Count{}); {
+		m.count(topic, c, Count{})
+		switch {
 		case c.Target >= c.Source:
 		case shrinks:
 			m.warn("topic %s: retention or compaction at the target has deleted %d of the %d messages", topic, c.Source-c.Target, c.Source)

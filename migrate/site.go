@@ -197,7 +197,8 @@ func (b *broker) load(ctx context.Context) error {
 	}
 	if !b.apache {
 		_, err := call(ctx, b, &protocol.ListUnfinishedRequest{Group: message.ToolsGroup, Topic: message.AutoCreateTopic})
-		if b.current = err == nil; err != nil && !errors.Is(err, protocol.ErrNotSupported) {
+		b.current = err == nil
+		if err != nil && !errors.Is(err, protocol.ErrNotSupported) {
 			return err
 		}
 	}

@@ -137,7 +137,8 @@ func (s *stream) copy(ctx context.Context, w *writer, rec record) error {
 
 // outgoing returns the copy of a record without its origin, and the original's offsets in light queues.
 func (s *stream) outgoing(ctx context.Context, rec record) (out outgoing, light string, err error) {
-	if out = copyOf(rec, s.source, s.to, s.buf[:0]); rec.lightOffsets == nil {
+	out = copyOf(rec, s.source, s.to, s.buf[:0])
+	if rec.lightOffsets == nil {
 		return out, "", nil
 	}
 	light, err = s.leaveDeleted(ctx, rec, &out)
@@ -154,7 +155,8 @@ func (s *stream) lineage() lineage { return lineage{s.token, s.from.name, s.from
 func (s *stream) countRemaining(rec record, elsewhere bool) {
 	for _, k := range s.marks {
 		if _, open := k.state(rec, rec.offset); open {
-			if k.remaining++; !elsewhere {
+			k.remaining++
+			if !elsewhere {
 				k.absent++
 			}
 		}

@@ -56,7 +56,8 @@ func (s *surveyed) read(ctx context.Context, fired *timers, progress *tally) err
 			}
 			h.add(rec, o, h.last >= s.lost)
 		case rec.isTimer(o), o.imported:
-			if fired.add(rec.timerID(o), ""); rec.isKnownByID(o) {
+			fired.add(rec.timerID(o), "")
+			if rec.isKnownByID(o) {
 				fired.hasImports.Store(true)
 			}
 		default:
@@ -161,7 +162,8 @@ func (s *stream) resume(ctx context.Context, candidates []*held) (err error) {
 		return err
 	}
 	s.reader.nameCorrupt(s.tally)
-	if s.reader.track(s.tally); !s.DryRun {
+	s.reader.track(s.tally)
+	if !s.DryRun {
 		s.expected = s.reader.end - s.reader.next
 		s.total.Add(s.expected)
 	}

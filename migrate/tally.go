@@ -94,7 +94,8 @@ func (t *tally) miss(format string, args ...any) {
 func (t *tally) missMessage(format string, args ...any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.named++; t.named <= maxNamed {
+	t.named++
+	if t.named <= maxNamed {
 		t.missing[fmt.Sprintf(format, args...)] = true
 	}
 }

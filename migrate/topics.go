@@ -98,7 +98,8 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 		if want == have && len(added) == 0 {
 			continue
 		}
-		if b.topics[like.Name] = want; dryRun {
+		b.topics[like.Name] = want
+		if dryRun {
 			maps.Copy(added, had)
 			want.Attributes = protocol.AttributesOf(added)
 			b.topics[like.Name] = want
@@ -195,8 +196,10 @@ func (m *migration) layOut(ctx context.Context, topic string) error {
 	n, writable := 0, 0
 	for _, b := range m.source.brokers {
 		c, ok := b.topics[topic]
-		if perBroker, n, writable = append(perBroker, c.ReadQueues), n+c.ReadQueues, writable+c.WriteQueues; ok && like.Name == "" {
-			if like = c; !b.apache || !b.isVersion5() {
+		perBroker, n, writable = append(perBroker, c.ReadQueues), n+c.ReadQueues, writable+c.WriteQueues
+		if ok && like.Name == "" {
+			like = c
+			if !b.apache || !b.isVersion5() {
 				like = m.target.withAnyType(c)
 			}
 		}
@@ -225,7 +228,8 @@ func (m *migration) layOut(ctx context.Context, topic string) error {
 	if err := m.target.ensureTopic(ctx, m.tally, like, counts, m.DryRun); err != nil {
 		return err
 	}
-	if m.warnOfRetention(topic); !like.Order || m.DryRun {
+	m.warnOfRetention(topic)
+	if !like.Order || m.DryRun {
 		return nil
 	}
 	var conf []string

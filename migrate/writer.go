@@ -140,7 +140,8 @@ func (w *writer) schedule(ctx context.Context, to queue, out outgoing, due time.
 func (b *broker) levelFor(wait time.Duration) (level int, longest time.Duration) {
 	levels := b.levels()
 	for i, d := range levels {
-		if longest = max(longest, d); d >= wait && (level == 0 || d < levels[level-1]) {
+		longest = max(longest, d)
+		if d >= wait && (level == 0 || d < levels[level-1]) {
 			level = i + 1
 		}
 	}

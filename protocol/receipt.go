@@ -104,7 +104,8 @@ func (r *PopMessageResponse) Resolve(topic string, m *message.Ext) (Receipt, err
 		BrokerName: m.Queue.BrokerName, QueueID: m.Queue.QueueID, Offset: m.QueueOffset,
 	}
 	if stored := m.Queue.Topic; message.IsRetryTopic(stored) {
-		if receipt.Source = FromRetry; strings.Contains(stored, "+") {
+		receipt.Source = FromRetry
+		if strings.Contains(stored, "+") {
 			receipt.Source = FromRetryV2
 		}
 	}

@@ -52,7 +52,8 @@ func (sticky) Allocate(group, self string, queues []message.Queue, members []str
 			larger--
 		}
 		assigned[p.queue] = true
-		if held[p.member]++; p.member == me {
+		held[p.member]++
+		if p.member == me {
 			share = append(share, queues[p.queue])
 		}
 	}

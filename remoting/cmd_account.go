@@ -34,8 +34,11 @@ func document[T any](b *binder, v *T) {
 		body, err := json.Marshal(v)
 		b.f.Body = body
 		b.check(err)
-	} else if *v = *new(T); len(b.f.Body) > 0 && json.Unmarshal(b.f.Body, v) != nil {
-		b.check(protocol.Tagged("the body is not the JSON of RocketMQ's users or ACLs", errBadBody)) // the cause could quote a password
+	} else {
+		*v = *new(T)
+		if len(b.f.Body) > 0 && json.Unmarshal(b.f.Body, v) != nil {
+			b.check(protocol.Tagged("the body is not the JSON of RocketMQ's users or ACLs", errBadBody)) // the cause could quote a password
+		}
 	}
 }
 
@@ -54,7 +57,8 @@ func chosen(flag *bool) bool { return flag != nil && *flag }
 
 func changedResponse(b *binder, r *protocol.ChangeAccountResponse) {
 	addrs := strings.Join(r.Addrs, ";")
-	if b.text("brokerAddrs", &addrs, omitZero); addrs != "" {
+	b.text("brokerAddrs", &addrs, omitZero)
+	if addrs != "" {
 		decoded(b, &r.Addrs, strings.Split(addrs, ";"))
 	}
 }
@@ -85,7 +89,8 @@ func updateUserRequest(b *binder, q *protocol.UpdateUserRequest) {
 	b.text("username", &q.Name, optional)
 	u := userInfoOf(protocol.User{Name: q.Name, Admin: chosen(q.Admin), Disabled: chosen(q.Disabled)})
 	u.Password, u.Type, u.Status = q.Secret.Reveal(), either(q.Admin != nil, u.Type, ""), either(q.Disabled != nil, u.Status, "")
-	if document(b, &u); b.decoding {
+	document(b, &u)
+	if b.decoding {
 		q.Secret = acl.NewSecret(u.Password)
 		q.Admin, q.Disabled = choice(b, "userType", u.Type, "Super", "Normal"), choice(b, "userStatus", u.Status, "disable", "enable")
 	}
@@ -104,7 +109,8 @@ func usersResponse(b *binder, r *protocol.ListUsersResponse) {
 	for _, u := range r.Users {
 		users = append(users, userInfoOf(u))
 	}
-	if document(b, &users); b.decoding {
+	document(b, &users)
+	if b.decoding {
 		for _, u := range users {
 			r.Users = append(r.Users, u.user())
 		}
@@ -156,11 +162,14 @@ func (a *aclInfo) entries(b *binder) (entries []protocol.ACLEntry) {
 
 func aclBody(b *binder, subject string, entries *[]protocol.ACLEntry) {
 	a := aclInfo{Subject: subject}
-	if a.add(*entries...); a.Policies == nil {
+	a.add(*entries...)
+	if a.Policies == nil {
 		a.Policies = []policyInfo{{}} // the handler refuses it, as in memory
 	}
-	if document(b, &a); b.decoding {
-		if a.Subject = cmp.Or(a.Subject, subject); subject != "" && len(a.Policies) == 0 {
+	document(b, &a)
+	if b.decoding {
+		a.Subject = cmp.Or(a.Subject, subject)
+		if subject != "" && len(a.Policies) == 0 {
 			b.check(protocol.Tagged("the request has no policy: name a resource and its actions", errBadBody))
 		}
 		*entries = a.entries(b)
@@ -194,7 +203,8 @@ func aclsResponse(b *binder, r *protocol.ListACLsResponse) {
 		}
 		acls[len(acls)-1].add(e)
 	}
-	if document(b, &acls); b.decoding {
+	document(b, &acls)
+	if b.decoding {
 		for _, a := range acls {
 			r.Entries = append(r.Entries, a.entries(b)...)
 		}

@@ -61,7 +61,8 @@ func (w *writer) acks(acks []protocol.Ack) {
 		for last := int64(-1); len(acks) > 0; acks = acks[1:] {
 			a := acks[0]
 			bit := a.Receipt.Offset - start
-			if a.Receipt.Offset = r.Offset; last >= 0 && (a != first || bit <= last || bit >= maxAckDistance) {
+			a.Receipt.Offset = r.Offset
+			if last >= 0 && (a != first || bit <= last || bit >= maxAckDistance) {
 				break
 			}
 			set = append(set, make([]byte, int(bit/8)+1-len(set))...)

@@ -26,7 +26,8 @@ func brokerListCommands() []codec {
 // document binds an optional JSON document as a string.
 func (o object) document(name string, v *[]byte) {
 	text := string(*v)
-	if o.text(name, &text, omitZero); o.decoding && text != "" {
+	o.text(name, &text, omitZero)
+	if o.decoding && text != "" {
 		*v = []byte(text)
 	}
 }

@@ -182,7 +182,8 @@ func consumeStats(o object, r *protocol.GetConsumeStatsResponse) {
 			o.bool(memberUncommitted, &uncommitted)
 		}
 		decoded(o.b, &s.Pulled, max(pulled-committed-s.InFlight, 0))
-		if committed -= s.Skipped + passed; uncommitted {
+		committed -= s.Skipped + passed
+		if uncommitted {
 			committed = -1
 		}
 		decoded(o.b, &s.ConsumerOffset, committed)

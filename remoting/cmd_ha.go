@@ -84,7 +84,8 @@ func (b *binder) periods(name string, v *[]protocol.Period) {
 		parts = append(parts, fmt.Sprint(p.From.UnixMilli(), p.To.UnixMilli()))
 	}
 	text := strings.Join(parts, ",")
-	if b.text(name, &text, omitZero); !b.decoding || text == "" {
+	b.text(name, &text, omitZero)
+	if !b.decoding || text == "" {
 		return
 	}
 	for part := range strings.SplitSeq(text, ",") {

@@ -190,7 +190,8 @@ func (b *binder) window(v **protocol.Window) {
 		}
 		item, due, delayed := strings.Cut(item, "@")
 		offset, times := pair(item, 32)
-		if w.Unfinished[offset] = int32(times); delayed {
+		w.Unfinished[offset] = int32(times)
+		if delayed {
 			if w.Due == nil {
 				w.Due = make(map[int64]time.Time)
 			}

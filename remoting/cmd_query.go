@@ -39,7 +39,8 @@ func queryRequest(b *binder, q *protocol.QueryMessageRequest) {
 	if !q.To.IsZero() {
 		end = q.To.UnixMilli()
 	}
-	if b.long("endTimestamp", &end); end != math.MaxInt64 {
+	b.long("endTimestamp", &end)
+	if end != math.MaxInt64 {
 		decoded(b, &q.To, time.UnixMilli(end))
 	}
 	b.bool(fieldUnique, &q.Unique, omitZero)

@@ -67,7 +67,8 @@ func correctSearch(ctx context.Context, h protocol.Handler, q *protocol.SearchOf
 	if err != nil {
 		return err
 	}
-	for r.Offset = before.Offset; ; {
+	r.Offset = before.Offset
+	for {
 		pulled, err := protocol.Call(ctx, h, &protocol.PullMessageRequest{
 			Group: message.ToolsGroup, Topic: q.Topic, QueueID: q.QueueID, Offset: r.Offset, MaxMessages: 8,
 			HasExpression: true, Expression: "*", ExpressionType: protocol.ExpressionTag,

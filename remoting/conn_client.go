@@ -179,7 +179,8 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 // exchange returns the response to a request's frame, which it recycles.
 func (c *client) exchange(ctx context.Context, cmd codec, f *Frame, start time.Time) (*Frame, error) {
 	if got, served := c.direct.serve(ctx, cmd, f); served {
-		switch c.link.frames.put(f); {
+		c.link.frames.put(f)
+		switch {
 		case got != nil:
 			return got, nil
 		case ctx.Err() != nil:

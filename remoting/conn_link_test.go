@@ -167,7 +167,8 @@ type hungUp struct {
 }
 
 func (c *hungUp) Write(b []byte) (int, error) {
-	if c.writes++; c.writes == 1 {
+	c.writes++
+	if c.writes == 1 {
 		return c.Conn.Write(b)
 	}
 	close(c.failed)

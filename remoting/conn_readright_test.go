@@ -144,9 +144,11 @@ func TestInlineServingBacksOffAfterSlowRequests(t *testing.T) {
 	var gaps []int
 	gap := 0
 	for len(gaps) < 4 {
-		if gap++; h.may() {
+		gap++
+		if h.may() {
 			gaps = append(gaps, gap-1)
-			for gap = 0; h.rest == 0; {
+			gap = 0
+			for h.rest == 0 {
 				h.took(overdue)
 			}
 		}

@@ -49,7 +49,8 @@ func (s *session) offerDirect() {
 func (s *session) endDirect() {
 	s.direct.mu.Lock()
 	defer s.direct.mu.Unlock()
-	if s.direct.ended = true; s.direct.offered {
+	s.direct.ended = true
+	if s.direct.offered {
 		s.l.direct.sessions.CompareAndDelete(s.connID(), s)
 	}
 }
@@ -66,7 +67,8 @@ func (s *session) serveDirect(ctx context.Context, cmd codec, f *Frame) (respons
 	if served = !s.direct.ended && s.link.alive() && !s.link.leaving.Load(); served {
 		s.calls.done.Add(1)
 	}
-	if s.direct.mu.Unlock(); !served {
+	s.direct.mu.Unlock()
+	if !served {
 		return nil, false
 	}
 	defer s.calls.done.Done()

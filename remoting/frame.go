@@ -276,7 +276,8 @@ func readPieces(r io.Reader, n, first int, grow growFunc, large func() error) ([
 		if err != nil {
 			return nil, err
 		}
-		if at += m; at == n {
+		at += m
+		if at == n {
 			return b, nil
 		}
 		if at == piece {

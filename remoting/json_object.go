@@ -35,7 +35,8 @@ func (o object) strict() object {
 
 // bind applies a layout to a nested object: v when decoding, or the next one written.
 func (o object) bind(v Value, layout func(object)) {
-	if o.v = v; o.decoding {
+	o.v = v
+	if o.decoding {
 		layout(o)
 		return
 	}

@@ -55,7 +55,8 @@ func (c *scanner) each(open, shut byte, f func() error) error {
 	if !c.accept(open) {
 		return c.fail("expected " + string(rune(open)))
 	}
-	if c.depth++; c.depth > maxDepth {
+	c.depth++
+	if c.depth > maxDepth {
 		return c.fail("values are nested too deeply")
 	}
 	defer func() { c.depth-- }()

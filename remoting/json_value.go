@@ -60,7 +60,8 @@ type bodyReader struct {
 }
 
 func (r *bodyReader) value() (v Value, err error) {
-	if r.count++; r.count > maxValues {
+	r.count++
+	if r.count > maxValues {
 		return v, r.fail("too many values")
 	}
 	if r.count%yieldValues == 0 {

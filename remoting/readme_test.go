@@ -82,7 +82,8 @@ func codesList(t *testing.T, to string, known []requestCode, rows []codec) strin
 	fmt.Fprintf(&b, "\n## To a %s\n\n```text\n", to)
 	for i, c := range known {
 		require.False(t, i > 0 && c.code <= known[i-1].code, "%d: sorted, and each once", c.code)
-		if fmt.Fprintf(&b, "%6d %s", c.code, c.name); served[c.code] == nil {
+		fmt.Fprintf(&b, "%6d %s", c.code, c.name)
+		if served[c.code] == nil {
 			b.WriteString(" (not served)")
 		}
 		b.WriteString("\n")

@@ -30,7 +30,8 @@ type namedByHeartbeat struct {
 
 func (c *namedByHeartbeat) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	if beat, ok := q.(*protocol.HeartbeatRequest); ok && len(beat.ClientID) <= maxNode && !c.named.Swap(true) {
-		if c.faults.SetCaller(strings.Clone(beat.ClientID)); c.faults.LosesIncoming() {
+		c.faults.SetCaller(strings.Clone(beat.ClientID))
+		if c.faults.LosesIncoming() {
 			return nil, protocol.Errorf(protocol.SystemError, "a link fault dropped the heartbeat")
 		}
 	}

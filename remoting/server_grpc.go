@@ -32,7 +32,8 @@ func speaksGRPC(l *link) (grpc bool, err error) {
 			cfg := &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, errors.ErrUnsupported }}
 			refuseGRPC(cfg)
 			err := tls.Server(&peeking{Conn: l.conn, in: l.in}, cfg).Handshake()
-			if grpc = errors.Is(err, errGRPC); errors.Is(err, os.ErrDeadlineExceeded) {
+			grpc = errors.Is(err, errGRPC)
+			if errors.Is(err, os.ErrDeadlineExceeded) {
 				return err
 			}
 			return nil // the real handshake reports a bad hello

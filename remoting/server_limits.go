@@ -172,7 +172,8 @@ func (l *lease) arrived(n int) error {
 	if !slices.ContainsFunc(l.shares, func(s *share) bool { return s.waiting.Load() > 0 }) {
 		ahead = max(ahead, paceGrace/2) // the delay has blocked no other request
 	}
-	if l.due = now.Add(ahead); ahead <= 0 {
+	l.due = now.Add(ahead)
+	if ahead <= 0 {
 		return errSlow
 	}
 	return nil

@@ -366,8 +366,11 @@ func (p *inlinePolicy) took(d time.Duration) {
 	if p.over = max(0, p.over+d-inlineUsual); p.over > inlineMost {
 		p.again = min(2*p.again, inlineLongest)
 		p.rest, p.good, p.over = p.again, 0, 0
-	} else if p.good++; p.good >= p.again {
-		p.good, p.again = 0, max(p.again/2, inlineRest)
+	} else {
+		p.good++
+		if p.good >= p.again {
+			p.good, p.again = 0, max(p.again/2, inlineRest)
+		}
 	}
 }
 

@@ -189,7 +189,8 @@ func (s *sharedSession) join(cmd codec, f *Frame) bool {
 		return true
 	}
 	s.peer.closing = &v.closing
-	if c.broker = v.connect(c.from); !s.peer.ours {
+	c.broker = v.connect(c.from)
+	if !s.peer.ours {
 		c.broker = &namedByHeartbeat{Conn: c.broker, faults: s.link.faults}
 	}
 	return true

@@ -68,7 +68,8 @@ func (t *Transport) addVIP(ctx context.Context, main *remembered, at protocol.Li
 	}
 	defer t.vips.turn.Release(1)
 	ln, err := t.net.Listen(ctx, bind.String())
-	if w.err = err; err != nil {
+	w.err = err
+	if err != nil {
 		return w
 	}
 	faulty := t.withFaults(bound{net: ln, advertised: main.Addr()}, at, linkfault.Requests)
@@ -82,7 +83,8 @@ func (w *withVIP) VIPError() error { return w.err }
 
 // Drain implements protocol.Drainer.
 func (w *withVIP) Drain(ctx context.Context) {
-	if w.remembered.Drain(ctx); w.vip != nil {
+	w.remembered.Drain(ctx)
+	if w.vip != nil {
 		w.vip.Drain(ctx)
 	}
 }

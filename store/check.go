@@ -179,7 +179,8 @@ func (c *checker) compaction(e commitlog.Entry, r slot) error {
 		kept.Sweep(r.sweep, e.Position)
 		return nil
 	}
-	if kept.Add(*r.copy); r.alias {
+	kept.Add(*r.copy)
+	if r.alias {
 		return nil
 	}
 	return c.index(e, r)

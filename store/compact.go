@@ -245,7 +245,8 @@ func (c *compactionRun) copy(ctx context.Context, kept []candidate) (int, error)
 func (c *compactionRun) newBatch() *Batch {
 	b := c.appender.newBatch()
 	b.topic, b.queueID, b.compacts, b.format = c.Queue.Topic, int32(c.Queue.ID), c.q, stateFormat
-	if b.rolls = !c.carries; c.carries {
+	b.rolls = !c.carries
+	if c.carries {
 		b.format = carryFormat
 	}
 	return b

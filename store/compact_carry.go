@@ -212,7 +212,8 @@ func (c *carrier) move(needs []need, upTo int64, why DeletionReason) (errs error
 	floors, below := make(map[*consumequeue.Queue]int64), make(map[*consumequeue.Queue]int64)
 	for _, e := range needs {
 		floor, err := c.copy(e, upTo)
-		if errs = errors.Join(errs, c.queues.UnlessDropped(e.q, err)); err == nil {
+		errs = errors.Join(errs, c.queues.UnlessDropped(e.q, err))
+		if err == nil {
 			floors[e.q], below[e.q] = floor, e.from
 		}
 	}

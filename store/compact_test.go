@@ -66,7 +66,8 @@ func compactAll(t testing.TB, s *Store) {
 // queueOf reads a queue from offset 0, or from where it begins.
 func queueOf(t testing.TB, s *Store, r GetRequest) (list []message.View) {
 	t.Helper()
-	for r.MaxMessages = 7; ; {
+	r.MaxMessages = 7
+	for {
 		res, err := s.Get(r)
 		require.NoError(t, err)
 		if res.Status != GetFound && res.Status != GetNoMatch && res.Status != GetTooSmall {

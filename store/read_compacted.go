@@ -80,12 +80,14 @@ func chooseSurvivors(list []consumequeue.Survivor, r GetRequest) (units []consum
 	bytes := 0
 	for _, e := range list {
 		if r.Match == nil || r.Match(int64(e.Tags)) {
-			if bytes += int(e.Size); len(units) > 0 && r.MaxBytes > 0 && bytes > r.MaxBytes {
+			bytes += int(e.Size)
+			if len(units) > 0 && r.MaxBytes > 0 && bytes > r.MaxBytes {
 				break
 			}
 			units = append(units, e.Unit())
 		}
-		if next = e.Offset + 1; len(units) == max(1, r.MaxMessages) {
+		next = e.Offset + 1
+		if len(units) == max(1, r.MaxMessages) {
 			break
 		}
 	}
@@ -134,7 +136,8 @@ func (s *Store) UncompactedBytes(upTo, limit int64) (bytes int64, _ error) {
 			for i := range n {
 				bytes += int64(consumequeue.UnitAt(units, i).Size)
 			}
-			if offset += int64(n); n < len(units)/consumequeue.UnitSize {
+			offset += int64(n)
+			if n < len(units)/consumequeue.UnitSize {
 				break
 			}
 		}

@@ -72,7 +72,8 @@ func (rd *reader) queryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 		Hash: keyindex.KeyHash(keyindex.TopicHash(q.Topic), q.Key), From: search.from, To: search.to,
 		Below: math.MaxInt64, LogStart: rd.log.First,
 	}
-	if search.below = math.MaxInt64; q.Below > 0 {
+	search.below = math.MaxInt64
+	if q.Below > 0 {
 		search.below = q.Below
 	}
 	hasCopies := func(c *consumequeue.Queue) bool { return c.Key.Topic == q.Topic && c.IsSparse() }

@@ -73,7 +73,8 @@ func asMessages(records [][]byte) {
 	}
 	own := make([]byte, 0, size) // the records are shared
 	for i, rec := range records {
-		if records[i] = messageOf(rec); size > 0 && isCopy(rec) && copyOf(rec).keepsPosition() {
+		records[i] = messageOf(rec)
+		if size > 0 && isCopy(rec) && copyOf(rec).keepsPosition() {
 			at := len(own)
 			own = copyOf(rec).appendOriginal(own)
 			records[i] = slices.Clip(own[at:])

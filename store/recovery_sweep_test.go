@@ -185,7 +185,8 @@ func (r *scripted) powerOff() {
 		return
 	}
 	promised := r.promised
-	if r.open(); r.failed != nil {
+	r.open()
+	if r.failed != nil {
 		return
 	}
 	written := int(r.s.Positions().Written)

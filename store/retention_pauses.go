@@ -113,7 +113,8 @@ func (p *pauses) load(isSnapshot bool, lastStored int64) error {
 	since, list, ok := parsePauses(data)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if ok = true; isSnapshot {
+		ok = true
+		if isSnapshot {
 			since = lastStored
 		}
 	case err != nil:
@@ -124,7 +125,8 @@ func (p *pauses) load(isSnapshot bool, lastStored int64) error {
 		since = 1
 	}
 	p.list.Store(&list)
-	if p.unsaved.Store(since > 0); since > 0 && p.log.Written() >= p.log.First() {
+	p.unsaved.Store(since > 0)
+	if since > 0 && p.log.Written() >= p.log.First() {
 		p.add(pause{since, nowMillis()})
 	}
 	p.save()

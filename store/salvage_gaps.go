@@ -190,7 +190,8 @@ func (t *queueTracker) attribute(lost []span, hints []hint, exact int64) (map[in
 			}
 			g := &open[0]
 			places[p] = place{key: g.key, offset: g.from}
-			if g.from++; g.from == g.to {
+			g.from++
+			if g.from == g.to {
 				heap.Pop(&open)
 			}
 		}
@@ -249,7 +250,8 @@ func (t *queueTracker) applyHints(hints []hint, places map[int64]place) ([]gap, 
 				if h.offset > g.from {
 					rest = append(rest, gap{key: key, from: g.from, to: h.offset, after: g.after, before: h.position})
 				}
-				if g.from, g.after = h.offset+1, h.position; g.from == g.to {
+				g.from, g.after = h.offset+1, h.position
+				if g.from == g.to {
 					gaps = gaps[1:]
 				}
 			case h.offset == next && h.position > last: // after the last readable record

@@ -319,7 +319,8 @@ func TestSalvageOfSeveralFilesStoppedAnywhereIsCompletedByTheNext(t *testing.T) 
 		steps := 0
 		errStop := errors.New("stopped")
 		step := func() error {
-			if steps++; steps > stop {
+			steps++
+			if steps > stop {
 				return errStop
 			}
 			return nil

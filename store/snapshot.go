@@ -97,7 +97,8 @@ func (s *Store) listSnapshot(p *Snapshot, log []*commitlog.File, lastSize int64)
 		if i == len(log)-1 {
 			size = lastSize
 		}
-		if p.epoch = f.Header.Epoch; size > 0 { // else it has no header yet
+		p.epoch = f.Header.Epoch
+		if size > 0 { // else it has no header yet
 			p.files = append(p.files, snapshotFile{name: path.Join(commitLogName, commitlog.FileName(f.Base), commitlog.SegmentName), size: size, log: f})
 		}
 	}
@@ -155,10 +156,12 @@ func (p *Snapshot) Read(b []byte) (n int, err error) {
 	} else if n, err = p.readLog(f.log, b); err != nil && n == 0 {
 		return 0, err
 	}
-	if p.offset += int64(n); p.offset < f.size {
+	p.offset += int64(n)
+	if p.offset < f.size {
 		return n, err
 	}
-	if p.at, p.offset = p.at+1, 0; f.log != nil {
+	p.at, p.offset = p.at+1, 0
+	if f.log != nil {
 		if next := p.files[p.at].log; next != nil {
 			p.needs.Store(next.Base)
 		} else {

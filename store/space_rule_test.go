@@ -67,7 +67,8 @@ func TestUnfreedDeletionsAreTestedEverMoreRarely(t *testing.T) {
 
 	tests := 0
 	for end := now.Add(time.Hour); now.Before(end); now = now.Add(time.Second) {
-		if u.measured(1000, now); u.allow(4*file, true, now) > 0 {
+		u.measured(1000, now)
+		if u.allow(4*file, true, now) > 0 {
 			u.deleted(file, now)
 			tests++
 		}

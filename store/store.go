@@ -157,7 +157,8 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.format.version.Store(baseFormat); id != nil {
+	s.format.version.Store(baseFormat)
+	if id != nil {
 		s.format.version.Store(int64(id.Format))
 		s.format.stateless.Store(id.Stateless)
 	}

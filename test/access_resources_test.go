@@ -60,7 +60,8 @@ func TestAccessChecksEveryResourceOfARequest(t *testing.T) {
 			} {
 				before, err := protocol.Call(ctx, root, &protocol.GetAllGroupConfigRequest{})
 				require.NoError(t, err)
-				if _, err = eve.Handle(ctx, q); topic == "orders" {
+				_, err = eve.Handle(ctx, q)
+				if topic == "orders" {
 					assert.NoError(t, err, "%T%+v", q, q)
 					continue
 				}

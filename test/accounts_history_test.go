@@ -66,7 +66,8 @@ func TestAccountHistories(t *testing.T) {
 			p := pocketmq.Permission{Resource: accountResources[slot%5], Default: slot >= 5, Actions: []string{[]string{"Pub", "Sub", "All"}[r.IntN(3)]}, Deny: r.IntN(3) == 0}
 			switch op {
 			case 0:
-				if got, want = admin.CreateAccount(ctx, pocketmq.AccountConfig{Name: name, SecretKey: acl.NewSecret(secret)}), nil; m.secret != "" {
+				got, want = admin.CreateAccount(ctx, pocketmq.AccountConfig{Name: name, SecretKey: acl.NewSecret(secret)}), nil
+				if m.secret != "" {
 					want = pocketmq.ErrExists
 				}
 				m.secret = secret
@@ -89,15 +90,18 @@ func TestAccountHistories(t *testing.T) {
 				got, m.entries[slot] = admin.SetPermissions(ctx, name, p), &p
 			}
 			onAll(func(group string, id int64) error { return c.FullDisk(group, id, false) })
-			if secrets[acl.NewCredentials(name, m.secret)] = true; full && op == 0 {
+			secrets[acl.NewCredentials(name, m.secret)] = true
+			if full && op == 0 {
 				want = pocketmq.ErrDiskFull
 			}
-			if require.ErrorIs(t, got, want); got == nil {
+			require.ErrorIs(t, got, want)
+			if got == nil {
 				model[name] = m
 			}
 
 			fault := r.IntN(20)
-			switch record.Op("fault %d", fault); fault {
+			record.Op("fault %d", fault)
+			switch fault {
 			case 0:
 				onAll(c.PowerOff)
 				fallthrough

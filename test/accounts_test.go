@@ -128,7 +128,8 @@ func TestAccountRevocationLosesNoMessage(t *testing.T) {
 				var repaired atomic.Bool
 				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					atBob.put("", msgs)
-					if <-revoked; repaired.Load() {
+					<-revoked
+					if repaired.Load() {
 						return nil
 					}
 					return errors.New("failed")

@@ -67,7 +67,8 @@ func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
 				got := make(chan *pocketmq.MessageExt, 2)
 				cfg.Group, cfg.Subscriptions = "g", all("T")
 				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-					if got <- msgs[0]; msgs[0].ReconsumeTimes == 0 {
+					got <- msgs[0]
+					if msgs[0].ReconsumeTimes == 0 {
 						return pocketmq.DeadLetter(errors.New("not now"))
 					}
 					return nil

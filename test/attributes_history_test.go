@@ -92,7 +92,8 @@ func (h *attributeHistory) createAndStop() {
 func (h *attributeHistory) createAt(group string) {
 	c := pocketmq.TopicConfig{Name: fmt.Sprintf("U%02d", len(h.allowed)), ReadQueues: 1, Retention: h.someRetention(), Brokers: []string{group}}
 	err := h.c.Admin().CreateTopic(h.t.Context(), c)
-	if h.rec.Op("create %s at %v with %v: %v", c.Name, c.Brokers, c.Retention, err); err == nil {
+	h.rec.Op("create %s at %v with %v: %v", c.Name, c.Brokers, c.Retention, err)
+	if err == nil {
 		h.allowed[c.Name] = []time.Duration{c.Retention}
 	}
 }
@@ -103,7 +104,8 @@ func (h *attributeHistory) update() {
 		return
 	}
 	err := h.c.Admin().UpdateTopic(h.t.Context(), topic, pocketmq.TopicUpdate{Retention: retention})
-	if h.rec.Op("update %s to %v: %v", topic, retention, err); err == nil {
+	h.rec.Op("update %s to %v: %v", topic, retention, err)
+	if err == nil {
 		h.allowed[topic] = nil
 	}
 	h.allowed[topic] = append(h.allowed[topic], retention)
@@ -135,7 +137,8 @@ func (h *attributeHistory) toggle() {
 
 func (h *attributeHistory) stop(name string) {
 	h.rec.Op("stop %s", name)
-	if h.running[name] = false; h.outside[name] != nil {
+	h.running[name] = false
+	if h.outside[name] != nil {
 		require.NoError(h.t, h.outside[name].Close())
 	} else {
 		require.NoError(h.t, h.c.Kill(name, 0))
@@ -159,7 +162,8 @@ func (h *attributeHistory) add() {
 
 func (h *attributeHistory) start(name string, topics map[string]int) {
 	h.rec.Op("start %s with %v", name, topics)
-	if h.running[name] = true; h.c.Broker(name, 0) != nil {
+	h.running[name] = true
+	if h.c.Broker(name, 0) != nil {
 		require.NoError(h.t, h.c.Restart(h.t.Context(), name, 0))
 		return
 	}

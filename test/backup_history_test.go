@@ -60,7 +60,8 @@ func runBackupHistory(t *testing.T, rec *testenv.Run) {
 	members := int64(rec.Seed%3) + 1
 	stored := pocketmq.BrokerConfig{CommitLogFileSize: 8 << 10, MinFreeBytes: -1, TransactionMaxChecks: 1000, Retention: 5 * time.Second, KeepUnconsumed: true}
 	failing := stored
-	if failing.Failover = members == 3; members > 1 {
+	failing.Failover = members == 3
+	if members > 1 {
 		failing.Replication = pocketmq.SyncReplication
 	}
 	h := &backupHistory{t: t, rec: rec, ackTried: map[string]bool{}, confirmed: confirmed{sent: map[string]bool{}, acked: map[string]bool{}, values: map[string]int{}}}
@@ -125,7 +126,8 @@ func (h *backupHistory) send() func(*rand.Rand, int) {
 				}
 			}
 			_, err := send(ctx, m)
-			if h.rec.Op("send %s with delay %v, level %d: %v", m.Body, m.Delay, m.DelayLevel, err); err == nil {
+			h.rec.Op("send %s with delay %v, level %d: %v", m.Body, m.Delay, m.DelayLevel, err)
+			if err == nil {
 				h.note(func() { h.sent[string(m.Body)] = true })
 			}
 		}
@@ -147,7 +149,8 @@ func (h *backupHistory) pop() func(*rand.Rand, int) {
 			if rng.IntN(3) > 0 {
 				h.note(func() { h.ackTried[string(m.Body)] = true })
 				err := co.Ack(ctx, m)
-				if h.rec.Op("acknowledge %s: %v", m.Body, err); err == nil {
+				h.rec.Op("acknowledge %s: %v", m.Body, err)
+				if err == nil {
 					h.note(func() { h.acked[string(m.Body)] = true })
 				}
 			}
@@ -161,7 +164,8 @@ func (h *backupHistory) put() func(*rand.Rand, int) {
 	return func(rng *rand.Rand, version int) {
 		key := fmt.Sprint(rng.IntN(1 + rng.IntN(12)))
 		err := table.Put(h.t.Context(), key, fmt.Append(nil, version))
-		if h.rec.Op("put %s = %d: %v", key, version, err); err == nil {
+		h.rec.Op("put %s = %d: %v", key, version, err)
+		if err == nil {
 			h.note(func() { h.values[key] = version })
 		}
 	}
@@ -183,7 +187,8 @@ func (h *backupHistory) backUp(checks *sync.WaitGroup) {
 	cfg.Dir = filepath.Join(h.t.TempDir(), "backup")
 	cfg.Logger = cfg.Logger.With("backup", filepath.Base(filepath.Dir(cfg.Dir)))
 	err := h.c.Backup(h.t.Context(), cfg.Dir)
-	if h.rec.Op("back up to %s: %v", cfg.Dir, err); err != nil {
+	h.rec.Op("back up to %s: %v", cfg.Dir, err)
+	if err != nil {
 		assert.ErrorIs(h.t, err, pocketmq.ErrNotMaster)
 		return
 	}

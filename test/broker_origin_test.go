@@ -22,7 +22,8 @@ func TestOriginIsOnEveryDelivery(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		var in inbox
 		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-			if in.put("c", msgs); msgs[0].ReconsumeTimes == 0 {
+			in.put("c", msgs)
+			if msgs[0].ReconsumeTimes == 0 {
 				return errors.New("again")
 			}
 			return nil

@@ -122,7 +122,8 @@ func TestChaosRepeatsNoneOfTheFirstMessagesWithOneSeedInFive(t *testing.T) {
 				return got.handler("")(ctx, msgs)
 			}})
 			publishNumbers(t, c, 3)
-			if mqtest.WaitConsumed(t, c, "billing"); len(got.bodies()) == 3 {
+			mqtest.WaitConsumed(t, c, "billing")
+			if len(got.bodies()) == 3 {
 				once = append(once, seed)
 			}
 			publishNumbers(t, c, 7)

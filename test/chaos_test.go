@@ -229,7 +229,8 @@ func TestChaosCopiesAreNotListedAsRetriesOrDeadLetters(t *testing.T) {
 			cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return errors.New("bad order") }
 			consumer(t, c, cfg)
 			publishNumbers(t, c, 3)
-			if time.Sleep(2 * time.Second); !cfg.Pop && !cfg.Orderly {
+			time.Sleep(2 * time.Second)
+			if !cfg.Pop && !cfg.Orderly {
 				assert.Len(t, mqtest.Scheduled(t, c), 3)
 			}
 			mqtest.FastForward(t, c, time.Hour)

@@ -177,7 +177,8 @@ func TestADurableClusterBindsNoGroupWhileAnUnnamedMessageIsPending(t *testing.T)
 					CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 						return unknown(ctx)
 					}})
-				if m.Topic, m.Body = "T", []byte("unnamed"); name == "transaction" {
+				m.Topic, m.Body = "T", []byte("unnamed")
+				if name == "transaction" {
 					require.NoError(t, second(p.SendInTransaction(ctx, &m, unknown)))
 				} else {
 					require.NoError(t, second(p.Send(ctx, &m)))

@@ -49,7 +49,8 @@ func (r *waitRig) start() {
 	r.co = consumer(r.t, r.c, pocketmq.ConsumerConfig{
 		Group: "G", Subscriptions: all("T"), Concurrency: 1, Pop: r.way.pop, Orderly: r.way.orderly, LiteTopics: r.way == litePush, MaxReconsume: r.limit,
 		Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
-			if r.calls.put("", []*pocketmq.MessageExt{m}); string(m.Body) == "0" && m.ReconsumeTimes < r.failures {
+			r.calls.put("", []*pocketmq.MessageExt{m})
+			if string(m.Body) == "0" && m.ReconsumeTimes < r.failures {
 				if r.failing != nil {
 					r.failing()
 				}
@@ -75,7 +76,8 @@ func (r *waitRig) requireRetried(wait time.Duration) {
 	var order []string
 	var previous time.Time
 	for _, a := range r.calls.arrivals() {
-		if order = append(order, string(a.msg.Body)); string(a.msg.Body) == "0" {
+		order = append(order, string(a.msg.Body))
+		if string(a.msg.Body) == "0" {
 			if !previous.IsZero() {
 				assert.WithinRange(r.t, a.at, previous.Add(wait), previous.Add(wait+time.Second))
 			}

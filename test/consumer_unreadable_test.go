@@ -37,7 +37,8 @@ var readerKinds = map[string]func(t *testing.T, c *pocketmq.Cluster, cfg pocketm
 		go func() {
 			for t.Context().Err() == nil {
 				msgs, err := co.Poll(t.Context())
-				if in.put("", msgs); err != nil {
+				in.put("", msgs)
+				if err != nil {
 					select {
 					case <-t.Context().Done():
 					case <-time.After(time.Second):

@@ -125,7 +125,8 @@ func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt,
 	defer g.mu.Unlock()
 	if fails {
 		m.inPlace = m.inPlace || inPlace
-		if m.failures++; m.failures == 1 {
+		m.failures++
+		if m.failures == 1 {
 			m.firstFailure = time.Now()
 		}
 		if wait := time.Duration(g.rng.IntN(6)) * 700 * time.Millisecond; wait > 0 {

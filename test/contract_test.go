@@ -195,8 +195,11 @@ func (r *trial) start(f trialHandler) {
 					}
 					if handle(ctx, m.MessageExt) == nil {
 						_ = co.Ack(ctx, m) // a failure shows as a redelivery
-					} else if _ = co.ChangeInvisibleDuration(ctx, m, 5*time.Second); w.orderly {
-						break
+					} else {
+						_ = co.ChangeInvisibleDuration(ctx, m, 5*time.Second)
+						if w.orderly {
+							break
+						}
 					}
 				}
 			}

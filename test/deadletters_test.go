@@ -161,7 +161,8 @@ func TestAFullBrokerResendsItsDeadLettersInParts(t *testing.T) {
 				_, handled := r.consume(pocketmq.ConsumerConfig{}, 0)
 				for {
 					ids, err := r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)
-					if time.Sleep(time.Minute); err == nil {
+					time.Sleep(time.Minute)
+					if err == nil {
 						break
 					}
 					require.ErrorIs(t, err, pocketmq.ErrDiskFull)

@@ -76,7 +76,8 @@ func (h *deliveryHistory) run(seed uint64) {
 	wg.Go(func() {
 		for i := 0; time.Now().Before(end); i++ {
 			_, err := p.Send(ctx, text("T", "%d", i))
-			if h.rec.Op("send %d to T: %v", i, err); err == nil {
+			h.rec.Op("send %d to T: %v", i, err)
+			if err == nil {
 				h.acked = append(h.acked, fmt.Sprint(i))
 			}
 			time.Sleep(130 * time.Millisecond)
@@ -101,7 +102,8 @@ func (h *deliveryHistory) change(ctx context.Context, topic string, queues int) 
 		err = h.c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: topic, ReadQueues: queues, WriteQueues: queues})
 	}
 	h.rec.Op("give topic %s %d queues: %v", topic, queues, err)
-	if h.queues[topic] = queues; err != nil {
+	h.queues[topic] = queues
+	if err != nil {
 		delete(h.queues, topic) // the outcome is unknown
 	}
 }

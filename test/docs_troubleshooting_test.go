@@ -94,7 +94,8 @@ func (x *trouble) logged(level slog.Level, msg string) int {
 	n := 0
 	for _, line := range lines {
 		if strings.HasPrefix(line, fmt.Sprintf("level=%v msg=%q", level, msg)) {
-			if n++; n == 1 {
+			n++
+			if n == 1 {
 				x.quoted(line)
 			}
 		}

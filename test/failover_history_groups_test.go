@@ -64,7 +64,8 @@ func (r *historyRun) addOther(name string, outside bool) (err error) {
 		defer cancel()
 		err = r.cluster.AddGroup(ctx, pocketmq.BrokerGroup{Name: name, Slaves: int(r.seed % 2)})
 	}
-	if r.others.mu.Lock(); err == nil {
+	r.others.mu.Lock()
+	if err == nil {
 		r.others.names = append(r.others.names, name)
 	}
 	r.others.mu.Unlock()
@@ -78,7 +79,8 @@ func (r *historyRun) startOutside(name, dir string) error {
 	if err == nil {
 		err = b.Start(r.t.Context())
 	}
-	if r.others.mu.Lock(); err == nil {
+	r.others.mu.Lock()
+	if err == nil {
 		r.others.outside[name] = b
 	}
 	r.others.mu.Unlock()

@@ -65,7 +65,8 @@ func (r *historyRun) newOperator() *operator {
 		require.NoError(r.t, o.admin.CreateTopic(r.t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 1}), r.what())
 	}
 	for _, b := range r.everyBroker() {
-		if o.possible[b.Name()] = make(possibleFacts); b.Role() == pocketmq.RoleMaster {
+		o.possible[b.Name()] = make(possibleFacts)
+		if b.Role() == pocketmq.RoleMaster {
 			o.first = append(o.first, b.Name())
 			for range replayMessages {
 				require.NoError(r.t, o.sendTo(b, replayTopic), r.what())

@@ -184,7 +184,8 @@ func replayAndElect(t *testing.T, c *pocketmq.Cluster, wipe bool, history func()
 	slave := 1 - masterOf(c)
 	require.NoError(t, c.Kill("broker-a", slave))
 	time.Sleep(10 * time.Second)
-	if history(); wipe {
+	history()
+	if wipe {
 		require.NoError(t, os.RemoveAll(c.Broker("broker-a", slave).Dir()))
 	}
 	require.NoError(t, c.SlowDisk("broker-a", slave, 10*time.Millisecond)) // the copy precedes the replay

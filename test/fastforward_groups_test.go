@@ -113,7 +113,8 @@ func TestFastForwardTakesOneStepOverTimersThatNoConsumerReads(t *testing.T) {
 			assert.Less(t, time.Since(began), time.Duration(len(brokers))*100*time.Millisecond, "a step takes 1 ms")
 			assert.Len(t, mqtest.DeadLetters(t, c, "G"), 1, "its retries take 40 s")
 			got := messageBodies(mqtest.Messages(t, c, "unread"))
-			if require.Len(t, got, n-1); len(brokers) == 1 {
+			require.Len(t, got, n-1)
+			if len(brokers) == 1 {
 				assert.Equal(t, want[:n-1], got)
 			}
 			assert.Equal(t, want[:50], got[:50], "the first steps also keep the order between brokers")

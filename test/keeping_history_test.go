@@ -150,7 +150,8 @@ func (h *keepingHistory) sendTo(topic string) {
 			}
 		})
 		_, err := h.p.Send(h.t.Context(), text(topic, "%s", body))
-		if h.rec.Op("send %s to %s: %v", body, topic, err); err != nil {
+		h.rec.Op("send %s to %s: %v", body, topic, err)
+		if err != nil {
 			h.eachGroup(topic, func(s *subscriptionModel) { delete(s.owed, body) })
 		} else if unclaimed, waits := h.unclaimed[topic]; waits && h.cfg.Durable {
 			h.unclaimed[topic] = append(unclaimed, body)
@@ -309,9 +310,12 @@ func (h *keepingHistory) ran(group string, topics []string, since time.Time) {
 		s := h.model[groupTopic{group, topic}]
 		if slices.Contains(topics, topic) {
 			s.begun, s.unused = true, 0
-		} else if s.unused += time.Since(since); !s.certain() {
-			for body := range s.owed {
-				s.owed[body] = h.durable[body]
+		} else {
+			s.unused += time.Since(since)
+			if !s.certain() {
+				for body := range s.owed {
+					s.owed[body] = h.durable[body]
+				}
 			}
 		}
 	}

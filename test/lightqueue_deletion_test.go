@@ -34,7 +34,8 @@ func TestAReaderThatMissesTheDeletionOfALightQueueResumesAtItsStart(t *testing.T
 					time.Sleep(time.Second)
 					sendToBox(t, c, numbered(0, 5))
 					time.Sleep(10 * time.Second)
-					if c.Network().Cut(reader.ClientID(), "*"); away == "stopped" {
+					c.Network().Cut(reader.ClientID(), "*")
+					if away == "stopped" {
 						c.Network().HealAll()
 						require.NoError(t, reader.Shutdown(t.Context()))
 					}
@@ -44,7 +45,8 @@ func TestAReaderThatMissesTheDeletionOfALightQueueResumesAtItsStart(t *testing.T
 					if away == "failover" {
 						require.NoError(t, c.Kill("broker-a", masterOf(c)))
 					}
-					if c.Network().HealAll(); away == "stopped" {
+					c.Network().HealAll()
+					if away == "stopped" {
 						consumer(t, c, cfg)
 					}
 					time.Sleep(2 * time.Minute)

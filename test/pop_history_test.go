@@ -78,7 +78,8 @@ func startPopHistory(s *stateHistory, seed uint64, end time.Time) *popHistory {
 		rng := rand.New(rand.NewPCG(seed, 10))
 		for i := 0; time.Now().Before(end); i++ {
 			_, err := h.p.Send(h.t.Context(), text("popped", "%d", i))
-			if h.rec.Op("send %d to popped: %v", i, err); err == nil {
+			h.rec.Op("send %d to popped: %v", i, err)
+			if err == nil {
 				h.sent = append(h.sent, fmt.Sprint(i))
 			}
 			if h.ordered {
@@ -192,7 +193,8 @@ func (h *popHistory) check(everySeen bool) {
 				assert.False(t, d.at.Before(all[i-1].hiddenUntil), "message %s came at %v while it was invisible until %v", id, d.at, all[i-1].hiddenUntil)
 			}
 			assert.True(t, !everySeen || d.failed == attempts, "delivery %d of message %s has the count %d after %d attempts", i, id, d.failed, attempts)
-			if acked, mayBe = d.acked, mayBe || d.mayBe; !d.early {
+			acked, mayBe = d.acked, mayBe || d.mayBe
+			if !d.early {
 				attempts++
 			}
 		}

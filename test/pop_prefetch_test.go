@@ -27,7 +27,8 @@ func startHanging(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig
 	h := new(hanging)
 	cfg.Group, cfg.Subscriptions, cfg.Pop, cfg.Concurrency = "billing", all("orders"), true, 2
 	cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-		if h.got.put("", msgs); h.calls.Add(1) > 300 {
+		h.got.put("", msgs)
+		if h.calls.Add(1) > 300 {
 			<-ctx.Done()
 		}
 		time.Sleep(time.Microsecond) // virtual time then waits for the other worker's pop, which fills the window
@@ -243,7 +244,8 @@ func TestRetriesAndPulledQueuesKeepTheirTurnBesideAWindow(t *testing.T) {
 		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders", "pulled"), BrokerAssignment: true, Concurrency: 4,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				time.Sleep(100 * time.Microsecond)
-				if got.put("", msgs); string(msgs[0].Body) == "1000" && msgs[0].ReconsumeTimes == 0 {
+				got.put("", msgs)
+				if string(msgs[0].Body) == "1000" && msgs[0].ReconsumeTimes == 0 {
 					return pocketmq.RetryIn(errTrial, 10*time.Millisecond)
 				}
 				return nil

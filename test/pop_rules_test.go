@@ -149,7 +149,8 @@ func TestAChangeOfModeRepeatsNothingBehindARunningHandler(t *testing.T) {
 				var got inbox
 				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), BrokerAssignment: true, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 					assert.Zero(t, msgs[0].ReconsumeTimes)
-					if got.put("", msgs); string(msgs[0].Body) == "0" {
+					got.put("", msgs)
+					if string(msgs[0].Body) == "0" {
 						return succeedAfter(30*time.Second)(ctx, "")
 					}
 					return nil

@@ -132,7 +132,8 @@ func TestSharedAckHistories(t *testing.T) {
 					if call%50 == 7 && msgs[0].ReconsumeTimes == 0 {
 						return assert.AnError
 					}
-					if got.put("", msgs); call >= every && call%every < 2 {
+					got.put("", msgs)
+					if call >= every && call%every < 2 {
 						select {
 						case returned <- struct{}{}:
 						default:

@@ -243,7 +243,8 @@ func TestCancelledAsyncSendsDoNotSplitTheBatchOfTheOthers(t *testing.T) {
 		require.NoError(t, err)
 		assert.EqualValues(t, 21, last.QueueOffset, "it waits for the batch")
 		for i, s := range sends {
-			if s.wait(); i%2 == 1 {
+			s.wait()
+			if i%2 == 1 {
 				assert.ErrorIs(t, s.err, context.Canceled)
 			} else if assert.NoError(t, s.err) {
 				assert.EqualValues(t, 1+i/2, s.res.QueueOffset)

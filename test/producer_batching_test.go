@@ -43,7 +43,8 @@ func TestAutomaticBatchesShrinkToTheLimitOfRocketMQ5(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				var refusals atomic.Int64
 				n := imitate(t, rocketMQ5, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(req *remoting.Frame) *remoting.Frame {
-					if time.Sleep(time.Millisecond); len(req.Body) <= 8<<10 {
+					time.Sleep(time.Millisecond)
+					if len(req.Body) <= 8<<10 {
 						return nil
 					}
 					refusals.Add(1)
@@ -109,7 +110,8 @@ func TestDisableBatchingGivesEachMessageItsOwnRequest(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var sends atomic.Int64
 		n := imitate(t, rocketMQ5, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(req *remoting.Frame) *remoting.Frame {
-			if time.Sleep(time.Millisecond); len(req.Body) == 1000 {
+			time.Sleep(time.Millisecond)
+			if len(req.Body) == 1000 {
 				sends.Add(1)
 			}
 			return nil

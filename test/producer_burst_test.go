@@ -147,7 +147,8 @@ func TestAsyncContextHistories(t *testing.T) {
 			m.ShardingKey, m.NoWait = []string{"", "k"}[random.IntN(2)], random.IntN(20) == 0
 			s.pending.Add(1)
 			require.NoError(t, p.SendAsync(s.ctx, m, func(res *pocketmq.SendResult, err error) {
-				if s.pending.Add(-1); err == nil {
+				s.pending.Add(-1)
+				if err == nil {
 					ids[i] = res.MsgID
 				} else {
 					assert.ErrorIs(t, err, s.ctx.Err(), "only its own context fails a send")

@@ -35,7 +35,8 @@ func TestASendWithTheDefaultTimeoutOutlastsAnElection(t *testing.T) {
 						require.NoError(t, p.SendAsync(t.Context(), text("orders", "y"), func(_ *pocketmq.SendResult, err error) { async <- err }))
 					}
 					_, err = p.Send(t.Context(), m)
-					if assert.ErrorIs(t, err, tc.want); tc.want != nil {
+					assert.ErrorIs(t, err, tc.want)
+					if tc.want != nil {
 						assert.Equal(t, 3*time.Second, time.Since(began))
 					}
 					assert.ErrorIs(t, <-async, tc.want)

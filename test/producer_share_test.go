@@ -62,7 +62,8 @@ func (tc sharingCase) send(t *testing.T, disableBatching bool) (out sharingOutco
 	}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	if out.Sends = make(map[string]int); tc.later {
+	out.Sends = make(map[string]int)
+	if tc.later {
 		wg.Go(func() { time.Sleep(5 * time.Millisecond); inject() })
 	} else {
 		inject()

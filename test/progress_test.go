@@ -33,7 +33,8 @@ func agreedLag(t testing.TB, c *pocketmq.Cluster, group string) (total int64) {
 	require.NoError(t, err, "Admin.Lag")
 	byTopic, fromMetrics := map[string]int64{}, map[string]int64{}
 	for _, q := range queues {
-		if total += q.Lag; q.Lag > 0 {
+		total += q.Lag
+		if q.Lag > 0 {
 			byTopic[q.Queue.Topic] += q.Lag
 		}
 	}
@@ -63,7 +64,8 @@ func agreedLag(t testing.TB, c *pocketmq.Cluster, group string) (total int64) {
 		return total
 	}
 	for s, err := range c.Scheduled(ctx) {
-		if require.NoError(t, err); s.RetryGroup == group {
+		require.NoError(t, err)
+		if s.RetryGroup == group {
 			return total // not lag yet, but WaitConsumed waits for it
 		}
 	}

@@ -46,7 +46,8 @@ func (s lagScene) send(topic string, n int) {
 }
 
 func (s lagScene) start(cfg pocketmq.ConsumerConfig, topics ...string) *pocketmq.Consumer {
-	if cfg.Group = "g"; cfg.Handler == nil {
+	cfg.Group = "g"
+	if cfg.Handler == nil {
 		cfg.Handler = new(inbox).handler("")
 	}
 	if cfg.Subscriptions == nil {

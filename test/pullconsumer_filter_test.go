@@ -18,7 +18,8 @@ func TestOffsetsPassMessagesWithACollidingTag(t *testing.T) {
 		p := producer(t, c, pocketmq.ProducerConfig{})
 		for n := range 111 {
 			m := withN(n)
-			if m.Tag = "BB"; n == 100 {
+			m.Tag = "BB"
+			if n == 100 {
 				m.Tag = "Aa" // the same hash
 			}
 			_, err := p.Send(t.Context(), m)

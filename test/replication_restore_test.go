@@ -584,7 +584,8 @@ func TestAMasterRestoresAMissingLogFileFromItsSlave(t *testing.T) {
 					require.NoError(t, c.Kill("broker-a", 1))
 				}
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-				if time.Sleep(10 * time.Second); tc.slaveDown {
+				time.Sleep(10 * time.Second)
+				if tc.slaveDown {
 					require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
 				}
 				time.Sleep(10 * time.Second)

@@ -51,7 +51,8 @@ const fullDiskBacklog = 100
 // run fills the disks of all members, and expects the broker group to accept sends again by itself.
 func (tc fullDiskCase) run(t *testing.T, dir string, fill func(*retentionRig)) {
 	r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true, MinFreeBytes: 256 << 10}, func(cfg *pocketmq.ClusterConfig) {
-		if cfg.Dir = dir; tc.failover {
+		cfg.Dir = dir
+		if tc.failover {
 			withFailover(cfg)
 		} else if tc.slave {
 			cfg.Groups[0].Slaves = 1

@@ -87,7 +87,8 @@ func (h *retentionHistory) handler(group string) func(context.Context, []*pocket
 		defer h.mu.Unlock()
 		body := string(msgs[0].Body)
 		h.rec.Op("group %s receives %s", group, body)
-		if h.received[group][body] = true; group == "pull" && body[len(body)-1] == '0' {
+		h.received[group][body] = true
+		if group == "pull" && body[len(body)-1] == '0' {
 			return pocketmq.DeadLetter(errors.New("bad"))
 		}
 		if group == "pop" && body[len(body)-1] == '7' && !h.checking { // it stays unfinished while later ones are finished
@@ -100,7 +101,8 @@ func (h *retentionHistory) handler(group string) func(context.Context, []*pocket
 
 func (h *retentionHistory) consume(cfg pocketmq.ConsumerConfig, d time.Duration) {
 	c, err := h.c.StartConsumer(h.t.Context(), cfg)
-	if h.rec.Op("run group %s for %v: %v", cfg.Group, d, err); err == nil { // there may be no master
+	h.rec.Op("run group %s for %v: %v", cfg.Group, d, err)
+	if err == nil { // there may be no master
 		time.Sleep(d + time.Millisecond)
 		_ = c.Close() // likewise
 	}
@@ -127,7 +129,8 @@ func (h *retentionHistory) runWorkload(seed uint64) {
 			m.Topic, m.LightQueues = "work", []string{lightQueueOf(0)}
 		}
 		_, err := h.p.Send(h.t.Context(), m)
-		if h.rec.Op("send %s to %s: %v", m.Body, m.Topic, err); err == nil {
+		h.rec.Op("send %s to %s: %v", m.Body, m.Topic, err)
+		if err == nil {
 			h.acked[m.Topic] = append(h.acked[m.Topic], string(m.Body))
 		}
 		_, _ = h.p.Send(h.t.Context(), &pocketmq.Message{Topic: "noise", Body: make([]byte, 3000)}) // it only takes space
@@ -146,7 +149,8 @@ func (h *retentionHistory) check() {
 		require.NoError(t, c.Kill("broker-a", id))
 		require.NoError(t, os.RemoveAll(c.Broker("broker-a", id).Dir()))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", id))
-		if time.Sleep(10 * time.Second); h.failover {
+		time.Sleep(10 * time.Second)
+		if h.failover {
 			require.NoError(t, c.Elect(t.Context(), "broker-a", id))
 		}
 	}

@@ -39,7 +39,8 @@ type retentionRig struct {
 
 func newRetentionRig(t *testing.T, broker pocketmq.BrokerConfig, change ...func(*pocketmq.ClusterConfig)) *retentionRig {
 	r := &retentionRig{t: t}
-	if broker.CommitLogFileSize = smallFile; broker.Retention == 0 {
+	broker.CommitLogFileSize = smallFile
+	if broker.Retention == 0 {
 		broker.Retention = shortRetention
 	}
 	cfg := pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "noise": 1}, Groups: pair(0, broker), OnEvent: r.events.add}
@@ -79,7 +80,8 @@ func (r *retentionRig) consume(cfg pocketmq.ConsumerConfig) []string {
 	if cfg.Subscriptions == nil {
 		cfg.Subscriptions = all("T")
 	}
-	if cfg.Concurrency = 1; cfg.Handler == nil {
+	cfg.Concurrency = 1
+	if cfg.Handler == nil {
 		cfg.Handler = in.handler("c")
 	}
 	c := consumer(r.t, r.c, cfg)
@@ -309,8 +311,11 @@ func TestAFullDiskRefusesSendsInsteadOfDeletingUnconsumedMessages(t *testing.T) 
 					if _, err = r.p.Send(t.Context(), &pocketmq.Message{Topic: topic, Body: body}); err != nil {
 						refused++
 						time.Sleep(30 * time.Second) // retention gets time to make room
-					} else if refused = 0; topic == "T" {
-						sent++
+					} else {
+						refused = 0
+						if topic == "T" {
+							sent++
+						}
 					}
 					synctest.Wait()
 				}

@@ -20,7 +20,8 @@ func shortRun(t *testing.T, cfg pocketmq.ClusterConfig, begin func(*pocketmq.Clu
 	if begin != nil {
 		begin(c)
 	}
-	if time.Sleep(2 * time.Second); end != nil {
+	time.Sleep(2 * time.Second)
+	if end != nil {
 		end(c)
 	}
 	require.NoError(t, c.Shutdown(t.Context()))

@@ -22,7 +22,8 @@ import (
 
 func simpleConsumer(t testing.TB, c *pocketmq.Cluster, cfg pocketmq.SimpleConsumerConfig) *pocketmq.SimpleConsumer {
 	t.Helper()
-	if cfg.Group = "G"; cfg.Subscriptions == nil {
+	cfg.Group = "G"
+	if cfg.Subscriptions == nil {
 		cfg.Subscriptions = all("T")
 	}
 	co, err := c.StartSimpleConsumer(t.Context(), cfg)
@@ -292,7 +293,8 @@ func TestAPopConsumerRetriesLikeAPullingOne(t *testing.T) {
 				}
 				var got inbox
 				cfg := popConfig(func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-					if got.put("", msgs); tc.err == nil {
+					got.put("", msgs)
+					if tc.err == nil {
 						panic(failure)
 					}
 					return tc.err

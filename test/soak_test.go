@@ -249,7 +249,8 @@ func (s *soak) killMaster() {
 	master, err := s.c.WaitInSync(ctx, "a")
 	require.NoError(s, err)
 	require.NoError(s, s.c.Kill("a", master.ID()))
-	for s.traffic(); s.c.Master("a") == nil && ctx.Err() == nil; s.traffic() {
+	s.traffic()
+	for ; s.c.Master("a") == nil && ctx.Err() == nil; s.traffic() {
 		time.Sleep(time.Second)
 	}
 	require.NoError(s, s.c.Restart(ctx, "a", master.ID()))

@@ -156,15 +156,18 @@ func TestAMasterThatWaitsForItsSlavesLogCountsAsStopped(t *testing.T) {
 				}
 				time.Sleep(10 * time.Second)
 				require.NoError(t, slave.Close())
-				if p.stop("b"); when == "before" {
+				p.stop("b")
+				if when == "before" {
 					keep()
 				}
 				require.NoError(t, os.RemoveAll(p.brokers["b"].Dir()))
 				p.config.Topics = nil // only the slave has it
-				if p.start("b"); subscribes {
+				p.start("b")
+				if subscribes {
 					p.start("a")
 				}
-				if time.Sleep(time.Second); when == "meanwhile" {
+				time.Sleep(time.Second)
+				if when == "meanwhile" {
 					keep()
 				}
 				time.Sleep(pastRetention)

@@ -34,7 +34,8 @@ type processes struct {
 func startProcesses(t *testing.T, over pocketmq.Transport, change func(*processes)) *processes {
 	p := &processes{t: t, over: over, dir: t.TempDir(), servers: make([]*pocketmq.NameServer, 1), brokers: make(map[string]*pocketmq.Broker)}
 	p.config = pocketmq.BrokerConfig{Transport: over, Topics: map[string]int{"T": 1}, MinFreeBytes: -1}
-	if p.names = (pocketmq.NameServerConfig{Transport: over, Dir: p.dir}); change != nil {
+	p.names = (pocketmq.NameServerConfig{Transport: over, Dir: p.dir})
+	if change != nil {
 		change(p)
 	}
 	for i := range p.servers {
@@ -50,7 +51,8 @@ func startProcesses(t *testing.T, over pocketmq.Transport, change func(*processe
 // startNameServer also restarts one.
 func (p *processes) startNameServer(i int) {
 	cfg := p.names
-	if cfg.Name = "ns-" + string(rune('0'+i)); cfg.Dir != "" {
+	cfg.Name = "ns-" + string(rune('0'+i))
+	if cfg.Dir != "" {
 		cfg.Dir = filepath.Join(cfg.Dir, cfg.Name)
 	}
 	if old := p.servers[i]; old != nil {

@@ -114,7 +114,8 @@ func crashOnce(t *testing.T, rnd *rand.Rand, dir string, flush pocketmq.FlushMod
 			t.Fatalf("%s: offset %d of queue %d was acknowledged before, to %s", what, offset, q, before)
 		}
 		acked[mq][offset] = id
-		if n++; n == lines {
+		n++
+		if n == lines {
 			kill()
 		}
 		if n == 1 && late {

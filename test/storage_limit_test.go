@@ -223,7 +223,8 @@ func TestALongOutageAtMaxBytesDoesNotStopTheConsumer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newLimitRig(t, keeping(0))
-				if r.names = tc.names; tc.reset {
+				r.names = tc.names
+				if tc.reset {
 					co, _ := r.consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
 					for ; r.sent < smallLimit/tc.size; time.Sleep(200 * time.Millisecond) {
 						require.NoError(t, r.send(tc.size))
@@ -378,7 +379,8 @@ func TestAMovedDirectoryFencesItsStore(t *testing.T) {
 				p, acked := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries}), 1
 				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: new(inbox).handler("")})
 				require.NoError(t, second(p.Send(t.Context(), text("T", "0"))))
-				if require.NoError(t, os.Rename(dir, moved)); removed {
+				require.NoError(t, os.Rename(dir, moved))
+				if removed {
 					require.NoError(t, os.RemoveAll(moved))
 				}
 				for ; err == nil && acked < 200; acked++ {
@@ -390,7 +392,8 @@ func TestAMovedDirectoryFencesItsStore(t *testing.T) {
 				time.Sleep(time.Minute)
 				assert.Error(t, c.Shutdown(t.Context()))
 				assert.NoDirExists(t, dir)
-				if cfg.Dir = moved; !removed {
+				cfg.Dir = moved
+				if !removed {
 					assert.Subset(t, bodiesOf(queueContent(t, run(t, cfg), queue("T", "broker-a", 0))), numbers(acked-1))
 				}
 			})

@@ -56,7 +56,8 @@ func runTableModel(t *testing.T, rec *testenv.Run) {
 		table, key, deletes := writers[rng.IntN(2)], fmt.Sprint("key ", rng.IntN(12)), rng.IntN(4) == 0
 		value := fmt.Sprint(step, strings.Repeat("x", rng.IntN(600)))
 		change := func() error { return table.Put(ctx, key, []byte(value)) }
-		if model[key] = value; deletes {
+		model[key] = value
+		if deletes {
 			delete(model, key)
 			change = func() error { return table.Delete(ctx, key) }
 		}

@@ -111,7 +111,8 @@ func (w *busyTenant) sendBurst(rng *rand.Rand, round int) {
 	concurrently(func(i int) {
 		m := text("bursts", "%d-%d", round, i)
 		res, err := w.p.Send(w.t.Context(), m)
-		if w.rec.Op("send %s to bursts: %v", m.Body, err); err == nil {
+		w.rec.Op("send %s to bursts: %v", m.Body, err)
+		if err == nil {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.sent[string(m.Body)] = res
@@ -126,8 +127,11 @@ func (w *busyTenant) handle(_ context.Context, m *pocketmq.MessageExt) error {
 	body, first := string(m.Body), w.seen[string(m.Body)]
 	if first != nil {
 		assert.Equal(w.t, first.OffsetMsgID, m.OffsetMsgID, "message %s was sent once, and stored twice", body)
-	} else if w.seen[body] = m; m.QueueOffset%5 == 1 {
-		return pocketmq.RetryAfter(errTrial, 1)
+	} else {
+		w.seen[body] = m
+		if m.QueueOffset%5 == 1 {
+			return pocketmq.RetryAfter(errTrial, 1)
+		}
 	}
 	w.finished[body] = true
 	return nil
@@ -135,11 +139,13 @@ func (w *busyTenant) handle(_ context.Context, m *pocketmq.MessageExt) error {
 
 func (w *busyTenant) sendLite(name string, n int) {
 	m := text("sessions", "%d", n)
-	if m.Flag, m.LiteTopic = int32(n), name; n%2 == 0 {
+	m.Flag, m.LiteTopic = int32(n), name
+	if n%2 == 0 {
 		m.LiteTopic, m.Properties = "", map[string]string{lite.Property: name}
 	}
 	_, err := w.p.Send(w.t.Context(), m)
-	if w.rec.Op("send %d to the lite topic %s: %v", n, name, err); err == nil {
+	w.rec.Op("send %d to the lite topic %s: %v", n, name, err)
+	if err == nil {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.liteSent[name] = append(w.liteSent[name], n)

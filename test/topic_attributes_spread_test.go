@@ -98,7 +98,8 @@ func TestATopicBringsItsAttributesToABrokerOfAnotherProcess(t *testing.T) {
 				require.NoError(t, err)
 				require.NoError(t, b.Start(t.Context()))
 				defer b.Close()
-				if time.Sleep(15 * time.Second); topics == nil {
+				time.Sleep(15 * time.Second)
+				if topics == nil {
 					r.createAt(b, nil)
 				}
 				assert.Equal(t, auditAttributes, r.attributesAt(b))
@@ -137,7 +138,8 @@ func TestATopicInheritsNothingFromADeletedOne(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newSpreadRig(t, "audit")
-				if r.update(); down {
+				r.update()
+				if down {
 					require.NoError(t, r.c.Kill("broker-a", 0))
 					time.Sleep(3 * time.Minute)
 				}

@@ -47,7 +47,8 @@ func carries(t *testing.T, over pocketmq.Transport) {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, m := range msgs {
-				if got[string(m.Body)]++; len(got) == total && got[string(m.Body)] == 1 {
+				got[string(m.Body)]++
+				if len(got) == total && got[string(m.Body)] == 1 {
 					close(all)
 				}
 			}

@@ -531,7 +531,8 @@ func TestSearchPagesInBothDirections(t *testing.T) {
 			require.Len(o, whole, 10)
 			assert.Equal(o, "3", whole[map[bool]int{true: 9}[q.OldestFirst]])
 			var paged []string
-			for q.Max = 3; ; {
+			q.Max = 3
+			for {
 				page, err := o.c.Admin().Search(o.Context(), "orders", q)
 				require.NoError(o, err)
 				if len(page) == 0 {

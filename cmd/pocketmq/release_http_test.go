@@ -74,7 +74,8 @@ func (p *probe) demo() {
 	base := ""
 	for base == "" {
 		words := strings.Fields(demo.line())
-		if p.add("demo: a line starts with %s", words[0]); words[0] == "http" {
+		p.add("demo: a line starts with %s", words[0])
+		if words[0] == "http" {
 			base = "http://" + words[1]
 		}
 	}

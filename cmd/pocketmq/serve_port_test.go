@@ -83,7 +83,8 @@ func TestOnePortWorksWithTheConsoleWhileTheOuterAddressIsUnreachable(t *testing.
 		require.NoError(t, resp.Body.Close())
 		require.Equal(t, http.StatusOK, resp.StatusCode, step)
 		health, _ := fetch(t, s, "GET", "/healthz", "")
-		if assert.Equal(t, strings.HasSuffix(step, "kill"), health != http.StatusOK, step); health == http.StatusOK {
+		assert.Equal(t, strings.HasSuffix(step, "kill"), health != http.StatusOK, step)
+		if health == http.StatusOK {
 			status, body := fetch(t, s, "POST", sendPath, "")
 			assert.Equal(t, http.StatusOK, status, "%s: %s", step, body)
 		}

@@ -129,7 +129,8 @@ func TestGroupsAreShownResetAndGivenTheirDeadLetters(t *testing.T) {
 		co, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
 			Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}},
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-				if got <- msgs[0].Queue.Topic; msgs[0].ReconsumeTimes == 0 {
+				got <- msgs[0].Queue.Topic
+				if msgs[0].ReconsumeTimes == 0 {
 					return pocketmq.DeadLetter(errors.New("no"))
 				}
 				return nil

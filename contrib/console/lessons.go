@@ -63,7 +63,8 @@ func (l *lessons) start(ctx context.Context, which lesson.Lesson) (*lessonRun, e
 
 	l.mu.Lock()
 	old := l.current
-	if l.starting = false; err == nil {
+	l.starting = false
+	if err == nil {
 		l.current = run
 	}
 	l.mu.Unlock()

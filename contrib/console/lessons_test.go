@@ -204,7 +204,8 @@ func TestLessonFailoverLosesMessagesOnlyWithAsynchronousReplication(t *testing.T
 		lost := steps[6].Figures[0]
 		for _, s := range steps[:4] {
 			assert.Regexp(l, `won with the (lowest ID|longest log)`, s.Result)
-			if lost += s.Figures[0]; strings.HasSuffix(s.Title, "asynchronous") {
+			lost += s.Figures[0]
+			if strings.HasSuffix(s.Title, "asynchronous") {
 				assert.Positive(l, s.Figures[0], s.Title)
 			} else {
 				assert.Zero(l, s.Figures[0], s.Title)

@@ -102,7 +102,8 @@ func shapeOf(t reflect.Type, response bool) any {
 	fields := make(map[string]any)
 	for _, f := range reflect.VisibleFields(t) {
 		if name, option, _ := strings.Cut(f.Tag.Get("json"), ","); f.IsExported() {
-			if name = cmp.Or(name, f.Name); response && strings.HasPrefix(option, "omit") {
+			name = cmp.Or(name, f.Name)
+			if response && strings.HasPrefix(option, "omit") {
 				name += "?"
 			}
 			fields[name] = shapeOf(f.Type, response)

@@ -71,14 +71,16 @@ func TestPagesHaveEachMessageOnceWhileSendsGoOn(t *testing.T) {
 		var all, rare []string
 		for i := range 30 { // in two milliseconds
 			m := pocketmq.Message{Tag: "common", Body: fmt.Append(nil, i)}
-			if all = append(all, string(m.Body)); i%5 == 0 {
+			all = append(all, string(m.Body))
+			if i%5 == 0 {
 				m.Tag, rare = "rare", append(rare, string(m.Body))
 			}
 			if i == 17 {
 				time.Sleep(time.Millisecond)
 			}
 			send(m)
-			if m.Delay = time.Hour; i%3 == 0 {
+			m.Delay = time.Hour
+			if i%3 == 0 {
 				m.Delay, m.DelayLevel = 0, 17 // also 1 h
 			}
 			send(m)
@@ -113,7 +115,8 @@ func TestAMessageShowsWhatEachGroupDidWithIt(t *testing.T) {
 			group("dead", pocketmq.NoRetries, pocketmq.Filter{}, fail)
 			group("hang", 0, pocketmq.Filter{}, func() error { <-release; return nil })
 			group("retry", 0, pocketmq.Filter{}, func() error {
-				if attempts++; attempts == 1 {
+				attempts++
+				if attempts == 1 {
 					return fail()
 				}
 				return nil

@@ -104,7 +104,8 @@ func (p *producer) describeFaults(cfg fault.Config, table []fault.Item, isolatio
 	}
 	for _, i := range isolations {
 		b := p.at(i.Broker)
-		if b.Isolation = (&isolation{milliseconds(i.Latency), i.Failed, milliseconds(i.Threshold), i.Since, i.Until}); i.Avoided {
+		b.Isolation = (&isolation{milliseconds(i.Latency), i.Failed, milliseconds(i.Threshold), i.Since, i.Until})
+		if i.Avoided {
 			b.AvoidedUntil = i.Until
 		}
 	}
@@ -127,7 +128,8 @@ func (s *producerSet) list() []producer {
 			p.Rate, messages = p.Rate+b.Rate, messages+b.messages
 		}
 		for i, b := range p.Brokers {
-			if p.Brokers[i].Share = float64(b.messages) / float64(cmp.Or(messages, 1)); p.Rate > 0 {
+			p.Brokers[i].Share = float64(b.messages) / float64(cmp.Or(messages, 1))
+			if p.Rate > 0 {
 				p.Brokers[i].Share = b.Rate / p.Rate
 			}
 		}

@@ -143,7 +143,8 @@ func (c *client) receive(edits ...func(*pb.ReceiveMessageRequest)) (r received) 
 		if err == io.EOF {
 			return r
 		}
-		if r.status = cmp.Or(must(resp, err).GetStatus(), r.status); resp.GetMessage() != nil {
+		r.status = cmp.Or(must(resp, err).GetStatus(), r.status)
+		if resp.GetMessage() != nil {
 			r.messages = append(r.messages, resp.GetMessage())
 		}
 	}

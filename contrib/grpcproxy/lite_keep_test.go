@@ -314,7 +314,8 @@ func TestLiteHistories(t *testing.T) {
 		rnd, keep, failover := rand.New(rand.NewPCG(run.Seed, 0)), run.Seed%2 == 0, run.Seed%4 >= 2
 		broker := pocketmq.BrokerConfig{KeepUnconsumed: keep, Flush: pocketmq.SyncFlush}
 		cfg, reported := reporting(broker)
-		if cfg.Dir, cfg.Logger = t.TempDir(), run.Logger(); failover {
+		cfg.Dir, cfg.Logger = t.TempDir(), run.Logger()
+		if failover {
 			g := &cfg.Groups[0]
 			g.Slaves, g.Config.Failover, g.Config.Replication = 1, true, pocketmq.SyncReplication
 		}

@@ -52,11 +52,13 @@ func (s *service) SendMessage(ctx context.Context, q *pb.SendMessageRequest) (*p
 			if err != nil {
 				return err
 			}
-			if messages[i] = out; out.Topic != messages[0].Topic {
+			messages[i] = out
+			if out.Topic != messages[0].Topic {
 				return refuse(pb.Code_MESSAGE_CORRUPTED, "the request mixes topics %s and %s: send each topic in its own request", messages[0].Topic, out.Topic)
 			}
 			size := int64(len(out.Body))
-			if held += size; s.sendBytes.Add(size) > maxSendBytes {
+			held += size
+			if s.sendBytes.Add(size) > maxSendBytes {
 				return refuse(pb.Code_TOO_MANY_REQUESTS, "the endpoint is storing %d MiB of messages, which is the limit; try again later", maxSendBytes>>20)
 			}
 		}
@@ -69,10 +71,12 @@ func (s *service) SendMessage(ctx context.Context, q *pb.SendMessageRequest) (*p
 			}
 			if sent != nil {
 				entry.TransactionId, entry.Offset, entry.RecallHandle = m.MsgID, sent.Offset, sent.RecallHandle
-			} else if failed = err; m.Type == proxy.Delay &&
-				errors.Is(err, protocol.ErrIllegalMessage) && strings.Contains(protocol.AsError(err).Remark,
-				message.PropTimerDeliverMs) { // the broker names the property
-				err = refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "%v", err)
+			} else {
+				failed = err
+				illegalDelay := m.Type == proxy.Delay && errors.Is(err, protocol.ErrIllegalMessage)
+				if illegalDelay && strings.Contains(protocol.AsError(err).Remark, message.PropTimerDeliverMs) { // the broker names the property
+					err = refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "%v", err)
+				}
 			}
 			entry.Status = statusOf(err)
 			resp.Status, resp.Entries = merged(resp.Status, entry.Status), append(resp.Entries, entry)
@@ -182,7 +186,8 @@ func (s *service) checkProperties(user map[string]string, sys *pb.SystemProperti
 	tag, group := sys.GetTag(), sys.GetMessageGroup()
 	size := len(tag)
 	for name, value := range user {
-		switch size += len(name) + len(value); {
+		size += len(name) + len(value)
+		switch {
 		case hasControl(name) || hasControl(value) || refuseEmpty && (isBlank(name) || value == ""):
 			return refuse(pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the name or the value of property %q is empty or has a control character: omit or encode it",
 				truncate.Name(name))
@@ -193,7 +198,8 @@ func (s *service) checkProperties(user map[string]string, sys *pb.SystemProperti
 		}
 	}
 	for _, key := range sys.Keys {
-		if size += len(key); invalid(key) && (refuseEmpty || key != "") {
+		size += len(key)
+		if invalid(key) && (refuseEmpty || key != "") {
 			return refuse(pb.Code_ILLEGAL_MESSAGE_KEY, "key %q is blank or has a control character", truncate.Name(key))
 		}
 	}

@@ -232,7 +232,8 @@ func TestIdleClientsMakeRoomForNewOnes(t *testing.T) {
 		must(streaming.settings(consumerOf("G", "T")))
 		for i := range 4200 {
 			page := c.as(fmt.Sprint("page", i))
-			if time.Sleep(time.Millisecond); i < 4000 {
+			time.Sleep(time.Millisecond)
+			if i < 4000 {
 				require.Equal(c, pb.Code_OK, must(c.stub.Heartbeat(page.ctx, &pb.HeartbeatRequest{})).Status.Code)
 			} else {
 				page.send(msg("U", "m"))

@@ -164,7 +164,8 @@ func errNoSettings(code pb.Code) error {
 
 func (s *service) Heartbeat(ctx context.Context, q *pb.HeartbeatRequest) (*pb.HeartbeatResponse, error) {
 	return &pb.HeartbeatResponse{Status: statusOf(s.serve(ctx, func(_ context.Context, session *proxy.Session) error {
-		switch session.WarnIfUnchecked(); {
+		session.WarnIfUnchecked()
+		switch {
 		case s.policy.NeedSettings:
 			return checkSender(session, q.Group)
 		case q.ClientType == pb.ClientType_LITE_PUSH_CONSUMER && session.Role() == proxy.Undeclared:

@@ -69,7 +69,8 @@ func nullable(p *string) field {
 	return field{
 		func() string { return cmp.Or(*p, null) },
 		func(s string) {
-			if *p = s; s == null {
+			*p = s
+			if s == null {
 				*p = ""
 			}
 		},

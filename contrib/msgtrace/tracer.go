@@ -145,7 +145,8 @@ func (t *Tracer) Consume(ctx context.Context, c pocketmq.ConsumeInfo, next func(
 		}
 	}()
 	err := next(ctx)
-	if code = 0; err != nil {
+	code = 0
+	if err != nil {
 		code = 4
 	}
 	return err

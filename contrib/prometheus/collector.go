@@ -144,7 +144,8 @@ func (s sink) flag(name, help string, on bool) {
 func (s sink) histogram(name, help string, bounds []float64, counts []int64, sum float64) {
 	buckets, total := make(map[float64]uint64, len(bounds)), uint64(0)
 	for i, n := range counts {
-		if total += uint64(n); i < len(bounds) {
+		total += uint64(n)
+		if i < len(bounds) {
 			buckets[bounds[i]] = total
 		}
 	}

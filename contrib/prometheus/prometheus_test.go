@@ -66,7 +66,8 @@ func TestAScrapeEqualsKnownTraffic(t *testing.T) {
 		consumer, err := c.StartConsumer(ctx, pocketmq.ConsumerConfig{
 			Group: "billing", Subscriptions: map[string]pocketmq.Filter{"orders": {}},
 			Handler: func(_ context.Context, ms []*pocketmq.MessageExt) error {
-				if <-release; string(ms[0].Body) == "bad" {
+				<-release
+				if string(ms[0].Body) == "bad" {
 					return pocketmq.DeadLetter(io.ErrUnexpectedEOF)
 				}
 				return nil

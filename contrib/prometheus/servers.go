@@ -13,7 +13,8 @@ const helpUp = "Whether the server is running."
 
 func nameServer(out sink, m pocketmq.NameServerMetrics) {
 	out = out.with("node_type", "nameserver", "node_id", m.Name)
-	if out.flag("pocketmq_up", helpUp, m.Running); !m.Running {
+	out.flag("pocketmq_up", helpUp, m.Running)
+	if !m.Running {
 		return
 	}
 	out.gauge("pocketmq_namesrv_brokers", "Brokers in the routes.", float64(len(m.Status.Brokers)))
@@ -41,7 +42,8 @@ func requests(out sink, list []pocketmq.RequestMetrics) {
 
 func broker(out sink, m pocketmq.BrokerMetrics) {
 	out = out.with("cluster", m.Cluster, "node_type", "broker", "node_id", m.Name, "broker_id", strconv.FormatInt(m.ID, 10))
-	if out.flag("pocketmq_up", helpUp, m.Running); !m.Running {
+	out.flag("pocketmq_up", helpUp, m.Running)
+	if !m.Running {
 		return
 	}
 	out.flag("pocketmq_broker_master", "Whether the broker is its group's master.", m.Status.Role == pocketmq.RoleMaster)

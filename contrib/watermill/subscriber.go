@@ -100,7 +100,8 @@ func (s *Subscriber) startConsumer(ctx context.Context, topic string, handle fun
 	if cfg.ReuseMessages {
 		return nil, fmt.Errorf("%w: Configure must not set ReuseMessages: a Watermill message stays valid after Ack", pocketmq.ErrInvalidConfig)
 	}
-	if cfg.Handler = pocketmq.EachMessage(handle); s.cfg.Cluster != nil {
+	cfg.Handler = pocketmq.EachMessage(handle)
+	if s.cfg.Cluster != nil {
 		return s.cfg.Cluster.StartConsumer(ctx, cfg)
 	}
 	consumer, err := pocketmq.NewConsumer(cfg)

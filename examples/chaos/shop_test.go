@@ -120,7 +120,8 @@ func TestChaosFindsEachBug(t *testing.T) {
 		var found []int
 		for seed := range 10 {
 			var o outcome
-			if run(t, b, strconv.Itoa(seed), &o, ordinary[b]); o.failed {
+			run(t, b, strconv.Itoa(seed), &o, ordinary[b])
+			if o.failed {
 				found = append(found, seed)
 			}
 		}

@@ -85,7 +85,8 @@ func remembering() judge.Solutions {
 			if !slices.Contains(members, owners[q]) || shares[owners[q]] == limit {
 				owners[q] = slices.MinFunc(members, func(a, b string) int { return shares[a] - shares[b] })
 			}
-			if shares[owners[q]]++; owners[q] == self {
+			shares[owners[q]]++
+			if owners[q] == self {
 				own = append(own, q)
 			}
 		}
@@ -103,7 +104,8 @@ type isolating struct {
 
 func (p *isolating) Pick(qs queues, _ string) mq.MessageQueue {
 	for range len(qs) + 1 {
-		if p.next++; time.Now().After(p.until[qs[p.next%len(qs)].BrokerName]) {
+		p.next++
+		if time.Now().After(p.until[qs[p.next%len(qs)].BrokerName]) {
 			break
 		}
 	}

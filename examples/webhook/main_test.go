@@ -18,7 +18,8 @@ import (
 func TestWaitingCustomersDelayNoOthers(t *testing.T) {
 	var served, back atomic.Int64
 	customers := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, _ = io.Copy(io.Discard, r.Body); len(r.URL.Path) == 2 && back.Load() == 0 { // customers 0 to 9
+		_, _ = io.Copy(io.Discard, r.Body)
+		if len(r.URL.Path) == 2 && back.Load() == 0 { // customers 0 to 9
 			w.Header().Set("Retry-After", "3600")
 			w.WriteHeader(http.StatusTooManyRequests)
 		} else {

@@ -52,7 +52,8 @@ func (c *Caller) current() *Caller {
 		return c
 	}
 	now := *c
-	if now.account = nil; a != nil && a.secret == c.proved.SecretKey {
+	now.account = nil
+	if a != nil && a.secret == c.proved.SecretKey {
 		now.setAccount(a)
 	}
 	return &now

@@ -87,7 +87,8 @@ func (ed Editor) Change(ctx context.Context, c *Caller, q protocol.Request) (cha
 		return "", err
 	}
 	next := maps.Clone(*s.runtime.Load())
-	if next[e.Name] = a; a == nil {
+	next[e.Name] = a
+	if a == nil {
 		delete(next, e.Name)
 	}
 	if old != nil && old.admin && !old.disabled && !hasAdmin(next) && !hasAdmin(s.configured) {

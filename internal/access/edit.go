@@ -39,12 +39,14 @@ type Edit struct {
 
 // ParseEdit checks a request that changes an account. Its errors have RocketMQ's codes.
 func ParseEdit(request protocol.Request) (e Edit, err error) {
-	switch e.code = request.Info().Code; q := request.(type) {
+	e.code = request.Info().Code
+	switch q := request.(type) {
 	case *protocol.CreateUserRequest:
 		e.Name, e.secret, e.admin, e.disabled = q.User.Name, q.Secret, new(q.User.Admin), new(q.User.Disabled)
 		err = cmp.Or(checkName(e.Name), checkSecret(e.secret))
 	case *protocol.UpdateUserRequest:
-		if e.Name, e.secret, e.admin, e.disabled = q.Name, q.Secret, clone(q.Admin), clone(q.Disabled); !e.secret.IsZero() {
+		e.Name, e.secret, e.admin, e.disabled = q.Name, q.Secret, clone(q.Admin), clone(q.Disabled)
+		if !e.secret.IsZero() {
 			err = checkSecret(e.secret)
 		}
 	case *protocol.DeleteUserRequest:
@@ -55,7 +57,8 @@ func ParseEdit(request protocol.Request) (e Edit, err error) {
 		if e.Name, err = nameOf(q.Subject); err != nil {
 			return e, err
 		}
-		switch e.entries, err = parseEntries(q.Entries); {
+		e.entries, err = parseEntries(q.Entries)
+		switch {
 		case len(q.Entries) == 0:
 			err = errors.New("the request has no entry: name a resource and its actions")
 		case slices.ContainsFunc(q.Entries, func(e protocol.ACLEntry) bool { return e.Subject != "" && e.Subject != q.Subject }):

@@ -58,7 +58,8 @@ func Requesters[T any](p *Policy, properties string, clients []T, account func(T
 	r.mu.Unlock()
 	other := func(client T) bool { return account(client) != sender }
 	if !known {
-		if sender = account(clients[0]); slices.ContainsFunc(clients, other) {
+		sender = account(clients[0])
+		if slices.ContainsFunc(clients, other) {
 			return nil
 		}
 	}

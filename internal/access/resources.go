@@ -75,7 +75,8 @@ func (c *Caller) uses(request protocol.Request) (list []use) {
 	case *protocol.DeleteKVConfigRequest:
 		order(q.Namespace, q.Key)
 	case *protocol.DeleteGroupRequest:
-		if add(actDelete, groupKind, q.Group); q.CleanOffsets { // tools delete the retry topic next
+		add(actDelete, groupKind, q.Group)
+		if q.CleanOffsets { // tools delete the retry topic next
 			add(actDelete, topicKind, message.RetryTopic(q.Group))
 		}
 	case *protocol.ResetOffsetRequest, *protocol.SetRequestModeRequest, *protocol.UpdateSubscriptionRequest:
@@ -116,7 +117,8 @@ func topicsOfUpdate(stored, update protocol.GroupConfig) (topics []string) {
 		if old, had := stored.Attributes[name]; strings.HasPrefix(key, "-") || had && old == value {
 			continue
 		}
-		if liteChange = liteChange || strings.HasPrefix(name, "lite."); name == lite.AttrParent {
+		liteChange = liteChange || strings.HasPrefix(name, "lite.")
+		if name == lite.AttrParent {
 			topics = append(topics, value)
 		}
 	}

@@ -106,12 +106,14 @@ func Open(ctx context.Context, cfg *acl.Config, dir string) (*Store, error) {
 		if err := errors.Join(checkName(name), checkSecret(p.Initial.SecretKey)); err != nil {
 			return nil, fmt.Errorf("the initial account: %w", err)
 		}
-		if s.seeded = append(s.seeded, name); s.account(name) == nil {
+		s.seeded = append(s.seeded, name)
+		if s.account(name) == nil {
 			if len(p.Markers) > 0 && !s.loaded {
 				return nil, fmt.Errorf("the data is a backup of servers with runtime accounts, so the initial admin %q could get back a replaced password: "+
 					"copy their %s to %s, or delete %s to begin with only that admin", name, FileName, s.path, strings.Join(p.Markers, " and "))
 			}
-			if s.opened[name] = (&account{runtime: true, admin: true, secret: p.Initial.SecretKey}); p.Created != nil {
+			s.opened[name] = (&account{runtime: true, admin: true, secret: p.Initial.SecretKey})
+			if p.Created != nil {
 				p.Created(name)
 			}
 		}

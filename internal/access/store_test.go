@@ -49,7 +49,8 @@ func TestOnlyAConfirmedChangeSurvivesAFaultAndAPowerLoss(t *testing.T) {
 			p := openIn(t, dir)
 			require.NoError(t, change(t, p, createBob()))
 			step := func() error {
-				if steps++; steps == failAt {
+				steps++
+				if steps == failAt {
 					return errors.New("injected")
 				}
 				return nil

@@ -36,7 +36,8 @@ func (c *Caller) Watch(rule Rule, q protocol.Request, revoke func(denial error))
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if delete(s.watches[c.name], w); len(s.watches[c.name]) == 0 {
+		delete(s.watches[c.name], w)
+		if len(s.watches[c.name]) == 0 {
 			delete(s.watches, c.name)
 		}
 	}

@@ -160,7 +160,8 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 			"err", l.VIPError())
 	}
 	b.wireFeatures()
-	if b.runner.Load(ctx, b.storage.Store()); ctx.Err() != nil {
+	b.runner.Load(ctx, b.storage.Store())
+	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	if err := b.storage.Store().Measure(ctx); err != nil {

@@ -33,7 +33,8 @@ func (b *Broker) Connect(peer protocol.Session) protocol.BrokerConn {
 }
 
 func (b *Broker) countConn(caller string, change int64) {
-	if b.conns.Add(change); caller == "" {
+	b.conns.Add(change)
+	if caller == "" {
 		b.unnamedConns.Add(change)
 	}
 }

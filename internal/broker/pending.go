@@ -59,7 +59,8 @@ func (b *Broker) extrapolate(kind retain.Pending, positions []int64, total int64
 			kind.Bytes *= 2 + int64(bytes.Count(names, []byte{','}))
 		}
 		list = append(list, kind)
-		if budget -= len(record); budget <= 0 {
+		budget -= len(record)
+		if budget <= 0 {
 			break
 		}
 	}

@@ -112,7 +112,8 @@ func (b *Broker) lagSources() []progress.Source {
 		}
 	}
 	for _, src := range b.remotes.Sources() {
-		if src.Outside = true; !b.isSibling(src.Name) {
+		src.Outside = true
+		if !b.isSibling(src.Name) {
 			sources = append(sources, src)
 		}
 	}

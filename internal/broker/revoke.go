@@ -98,7 +98,8 @@ func (c *conn) setWatch(h holding, stop func()) {
 		if c.watches == nil {
 			c.watches = make(map[holding]func())
 		}
-		if unused, c.watches[h] = c.watches[h], stop; stop == nil {
+		unused, c.watches[h] = c.watches[h], stop
+		if stop == nil {
 			delete(c.watches, h)
 		}
 	})

@@ -107,7 +107,8 @@ func (b *Broker) listScheduled(ctx context.Context, _ *node.Session, q *protocol
 		if v := message.View(record); v != nil && (q.Topic == "" || q.Topic == string(v.Topic())) {
 			resp.Messages = append(resp.Messages, protocol.ScheduledRecord{Topic: string(v.Topic()), Due: s.Due, Record: statemark.Release(v, b.origin)})
 		}
-		if bytes += len(record); bytes >= scheduledBytes || i == scheduledRecords-1 {
+		bytes += len(record)
+		if bytes >= scheduledBytes || i == scheduledRecords-1 {
 			resp.Next = s.cursor()
 			break
 		}

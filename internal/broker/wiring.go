@@ -85,7 +85,8 @@ type parts struct {
 // openStorage opens the replication state and the store.
 func (b *Broker) openStorage() (err error) {
 	cfg := b.cfg.Store
-	if b.disk = vfs.Durable(); b.cfg.Metadata.Disk != nil { // only a Cluster simulates faults
+	b.disk = vfs.Durable()
+	if b.cfg.Metadata.Disk != nil { // only a Cluster simulates faults
 		b.disk = b.disk.On(b.cfg.Metadata.Disk)
 		if !cfg.Throwaway {
 			b.disk = b.disk.Tracked()

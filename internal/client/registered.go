@@ -31,7 +31,8 @@ func (c *Client) IsRegistered(ctx context.Context, q protocol.QueryDataVersionRe
 		if v == "" {
 			return true, err
 		}
-		if seen[v] = true; c.hasVersion(ctx, q, timeout, seen) {
+		seen[v] = true
+		if c.hasVersion(ctx, q, timeout, seen) {
 			return true, ctx.Err()
 		}
 		if time.Now().After(deadline) {

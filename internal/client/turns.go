@@ -42,7 +42,8 @@ func (t *turns) take(ctx context.Context, addr string) (give func(), err error) 
 func (t *turns) leave(addr string, w *turn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if w.wanted--; w.wanted == 0 {
+	w.wanted--
+	if w.wanted == 0 {
 		delete(t.m, addr)
 	}
 }

@@ -45,7 +45,8 @@ func (g *Group) WaitInSync(ctx context.Context) (masterID int64, _ error) {
 	err := g.await(ctx, func() bool {
 		now := g.Master()
 		if now == nil {
-			if missing = "it has no master"; g.Controller != nil {
+			missing = "it has no master"
+			if g.Controller != nil {
 				missing += " (start its in-sync replicas; if they have lost their files, choose the master with Cluster.ElectUnclean)"
 			}
 			return false

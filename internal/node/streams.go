@@ -33,7 +33,8 @@ func (s *Streams) swap(session uint64, next *Stream) *Stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	former := s.bySession[session]
-	if delete(s.bySession, session); next != nil {
+	delete(s.bySession, session)
+	if next != nil {
 		if s.bySession == nil {
 			s.bySession = make(map[uint64]*Stream)
 		}
@@ -61,7 +62,8 @@ func (s *Streams) Read(session *Session, what string, offset int64, open func() 
 	}
 	page = make([]byte, current.PageSize)
 	n, err := io.ReadFull(current, page)
-	switch current.offset += int64(n); err {
+	current.offset += int64(n)
+	switch err {
 	case nil:
 		return page, false, session.Register(func() { current = s.swap(session.ID, current) })
 	case io.EOF, io.ErrUnexpectedEOF:

@@ -15,7 +15,8 @@ func TestNoTaskOutlastsStop(t *testing.T) {
 	for round := range int64(20_000) {
 		tasks, tried := NewTasks(t.Context()), make(chan struct{})
 		task := func(ctx context.Context) {
-			if <-ctx.Done(); stopped.Load() > round {
+			<-ctx.Done()
+			if stopped.Load() > round {
 				outlasted.Store(true)
 			}
 		}

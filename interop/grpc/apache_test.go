@@ -40,7 +40,8 @@ func startProcess(t *testing.T, cmd *exec.Cmd, addr string) process {
 		<-running.Done()
 	}}
 	t.Cleanup(func() {
-		if p.kill(); t.Failed() {
+		p.kill()
+		if t.Failed() {
 			t.Logf("output of the server at %s:\n%s", addr, &out)
 		}
 	})

@@ -41,7 +41,8 @@ type figures struct {
 // TestBesideApache measures each server in turn with the Go SDK. Both run as processes with
 // their default settings, on disk with asynchronous flush. It needs Linux.
 func TestBesideApache(t *testing.T) {
-	if needInstalled(t); *benchRound == 0 {
+	needInstalled(t)
+	if *benchRound == 0 {
 		t.Skip("skipped: .ci/long grpcbench runs it")
 	}
 	var ours, theirs figures

@@ -130,7 +130,8 @@ func startDriver(t *testing.T, sdk string) *driver {
 	go func() {
 		defer exited()
 		lines := bufio.NewScanner(out)
-		for lines.Buffer(nil, 16<<20); lines.Scan(); {
+		lines.Buffer(nil, 16<<20)
+		for lines.Scan() {
 			line, _ := url.ParseQuery(lines.Text()) // an SDK's own output has no id or client
 			f := fields{}
 			for name := range line {
@@ -142,7 +143,8 @@ func startDriver(t *testing.T, sdk string) *driver {
 	t.Cleanup(func() {
 		_ = in.Close()
 		<-ctx.Done()
-		if assert.NoError(t, cmd.Wait()); t.Failed() {
+		assert.NoError(t, cmd.Wait())
+		if t.Failed() {
 			t.Logf("output of the %s driver:\n%s", sdk, &stderr)
 		}
 	})

@@ -25,7 +25,8 @@ func TestLitePushConsumerKeepsOrderBeyondItsInvisibleTime(t *testing.T) {
 	}
 	c, err := rmq.NewLitePushConsumer(s.config("G"), rmq.NewLitePushConsumerConfig("T", invisible),
 		rmq.WithPushMessageListener(&rmq.FuncMessageListener{Consume: func(m *rmq.MessageView) rmq.ConsumerResult {
-			if s.note(m); len(s.deliveries()) == 1 {
+			s.note(m)
+			if len(s.deliveries()) == 1 {
 				return rmq.FAILURE
 			}
 			return rmq.SUCCESS

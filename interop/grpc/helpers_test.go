@@ -56,7 +56,8 @@ func begin(t *testing.T, cfg pocketmq.ClusterConfig) *scenario {
 	s := &scenario{T: t, Cluster: mqtest.Run(t, cfg), ctx: ctx}
 	s.endpoint = grpctest.Endpoint(t, s.Cluster)
 	t.Cleanup(func() {
-		if cancel(); !t.Failed() {
+		cancel()
+		if !t.Failed() {
 			fmt.Printf("interop: gRPC Go SDK: %s: ok, %d delivered\n", t.Name(), len(s.deliveries()))
 		}
 	})
@@ -98,7 +99,8 @@ func (s *scenario) push(group, topic string, fails func(*rmq.MessageView) bool) 
 	s.Helper()
 	c, err := rmq.NewPushConsumer(s.config(group), rmq.WithPushSubscriptionExpressions(map[string]*rmq.FilterExpression{topic: rmq.SUB_ALL}),
 		rmq.WithPushMessageListener(&rmq.FuncMessageListener{Consume: func(m *rmq.MessageView) rmq.ConsumerResult {
-			if s.note(m); fails != nil && fails(m) {
+			s.note(m)
+			if fails != nil && fails(m) {
 				return rmq.FAILURE
 			}
 			return rmq.SUCCESS

@@ -158,7 +158,8 @@ func transactions(r *sdkRun) {
 	})
 	for _, body := range []string{"commit", "rollback", "check, rollback", "check, commit"} {
 		transaction := fields{"transaction": r.driver.newID()}
-		if p.do("send", transaction.with(fields{"body": body})); !strings.HasPrefix(body, "check") {
+		p.do("send", transaction.with(fields{"body": body}))
+		if !strings.HasPrefix(body, "check") {
 			p.do(body, transaction)
 		}
 	}

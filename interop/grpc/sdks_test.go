@@ -96,7 +96,8 @@ func newRun(t *testing.T, d *driver, sc sdkScenario, reference *apache) *sdkRun 
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	r := &sdkRun{T: t, ctx: ctx, driver: d, name: d.sdk + "_" + sc.name, apache: reference}
 	t.Cleanup(func() {
-		if cancel(); !t.Failed() && !t.Skipped() {
+		cancel()
+		if !t.Failed() && !t.Skipped() {
 			fmt.Printf("interop: gRPC %s SDK: %s: ok, %d delivered\n", d.sdk, sc.name, len(r.deliveries()))
 		}
 	})
@@ -115,7 +116,8 @@ func newRun(t *testing.T, d *driver, sc sdkScenario, reference *apache) *sdkRun 
 		}
 		r.cluster = mqtest.Run(t, cfg)
 		r.startProxy()
-		if r.nameServers, r.admin = r.cluster.NameServerAddrs(), r.cluster.Admin(); cfg.ACL != nil {
+		r.nameServers, r.admin = r.cluster.NameServerAddrs(), r.cluster.Admin()
+		if cfg.ACL != nil {
 			r.account = shop
 		}
 	}

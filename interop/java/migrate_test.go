@@ -124,7 +124,8 @@ func (m *move) pop(at *rocketmq, n int, invisible time.Duration, keep ...string)
 		msgs, _ := c.Receive(ctx, n-len(got), invisible) // an empty poll ends with an error
 		cancel()
 		for _, msg := range msgs {
-			if got = append(got, withAttempts([]*pocketmq.MessageExt{msg.MessageExt})...); !slices.Contains(keep, string(msg.Body)) {
+			got = append(got, withAttempts([]*pocketmq.MessageExt{msg.MessageExt})...)
+			if !slices.Contains(keep, string(msg.Body)) {
 				require.NoError(m, c.Ack(m.Context(), msg))
 			}
 		}
@@ -201,7 +202,8 @@ func (m *move) thereAndBack() {
 	}
 	m.pop(home, 4, 10*time.Second, "job1")
 	for i := range 12 {
-		if send(p, &pocketmq.Message{Topic: "chat", ShardingKey: "room", LightQueues: []string{"%LMQ%inbox"}, Body: []byte(all[i])}); i == 5 {
+		send(p, &pocketmq.Message{Topic: "chat", ShardingKey: "room", LightQueues: []string{"%LMQ%inbox"}, Body: []byte(all[i])})
+		if i == 5 {
 			m.readInbox(home, "reader", 6)
 		}
 	}

@@ -69,7 +69,8 @@ func TestOurPopConsumersAndTableAtRocketMQ(t *testing.T) {
 			require.NoError(t, err)
 			var done []*pocketmq.ReceivedMessage
 			for _, m := range msgs {
-				if got.add(m.MessageExt); m.ReconsumeTimes == 0 {
+				got.add(m.MessageExt)
+				if m.ReconsumeTimes == 0 {
 					require.NoError(t, simple.ChangeInvisibleDuration(ctx, m, 2*time.Second))
 				} else {
 					require.NoError(t, simple.ChangeInvisibleDuration(ctx, m, 5*time.Second))

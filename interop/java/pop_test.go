@@ -120,7 +120,8 @@ func javaPopSQL(t *testing.T, l *lab, topic string) {
 
 // TestPopRequestsAtRocketMQ sends each of our typed requests to RocketMQ's broker.
 func TestPopRequestsAtRocketMQ(t *testing.T) {
-	if needKit(t); rocketMQ4() {
+	needKit(t)
+	if rocketMQ4() {
 		t.Skip("RocketMQ 4 has no POP")
 	}
 	summary(t, "rocketmq/pop-requests")

@@ -63,7 +63,8 @@ func list(names []string) i18n.Text {
 func queues(qs ...message.Queue) i18n.Text {
 	names := make([]string, len(qs))
 	for i, q := range qs {
-		if names[i] = fmt.Sprintf("%s:%d", q.BrokerName, q.QueueID); q.QueueID < 0 {
+		names[i] = fmt.Sprintf("%s:%d", q.BrokerName, q.QueueID)
+		if q.QueueID < 0 {
 			names[i] = q.BrokerName + ":*" // popped
 		}
 	}

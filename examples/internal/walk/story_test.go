@@ -82,7 +82,8 @@ func TestLogWakesWaiters(t *testing.T) {
 		looked := 0
 		begin := time.Now()
 		err := l.Await(t.Context(), time.Second, "the moon falls", func() bool {
-			if looked++; looked == 1 {
+			looked++
+			if looked == 1 {
 				l.Wake()
 			}
 			return false

@@ -25,7 +25,8 @@ func (h *Handlers) resetLite(ctx context.Context, q *protocol.ResetOffsetRequest
 			if backwardOnly {
 				offset = min(offset, committed)
 			}
-			if sum += offset; offset != committed {
+			sum += offset
+			if offset != committed {
 				h.Meta.Offsets.Set(q.Group, queue, 0, offset)
 				h.Meta.TopicChanged(queue, 1)
 			}

@@ -88,7 +88,8 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	}
 	if bound && q.QueueID < 0 {
 		sum, err := h.resetLite(ctx, q, backwardOnly)
-		if targets[protocol.AllQueues] = sum; err != nil {
+		targets[protocol.AllQueues] = sum
+		if err != nil {
 			return nil, err
 		}
 	}

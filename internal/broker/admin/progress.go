@@ -38,7 +38,8 @@ func (h *Handlers) getConsumeStats(ctx context.Context, _ *node.Session, q *prot
 	}
 	resp, err := h.consumeStats(ctx, scope, names...)
 	if err == nil && q.WithScope {
-		if resp.Brokers = scope.Brokers; scope.Positionless() {
+		resp.Brokers = scope.Brokers
+		if scope.Positionless() {
 			resp.Unknown = scope.Unknown()
 		} else if topics := h.Progress.Unpulled(q.Group); len(topics) > 0 {
 			return nil, protocol.Errorf(protocol.QueryNotFound, "the lag is unknown: %s", scope.UnknownToAll())

@@ -54,7 +54,8 @@ func (s *Service) run(ctx context.Context) {
 			}
 		}
 		stuck := errors.Is(err, protocol.ErrDiskFull) || errors.Is(err, protocol.ErrFenced) || !isResponse(err) && !errors.Is(err, ctx.Err())
-		if s.update(func() { s.stuck, s.failure = stuck, err }); node.Sleep(ctx, pause) != nil {
+		s.update(func() { s.stuck, s.failure = stuck, err })
+		if node.Sleep(ctx, pause) != nil {
 			return
 		}
 		list := s.List()
@@ -141,7 +142,8 @@ func (s *Service) copyApplied(ctx context.Context) {
 			return // the next registration repeats it
 		}
 	}
-	if s.copied = e.Applied; len(s.List().Merge(saved)[s.env.Name].Changes) < len(e.Changes) {
+	s.copied = e.Applied
+	if len(s.List().Merge(saved)[s.env.Name].Changes) < len(e.Changes) {
 		_ = s.publish(ctx, &protocol.MergeBrokerListRequest{List: s.merge(saved)}) // likewise
 	}
 }
@@ -242,7 +244,8 @@ func (s *Service) hasMessagesAfter(ctx context.Context, topic string, made time.
 		if err != nil {
 			break
 		}
-		if found = slices.ContainsFunc(page.Messages, func(m protocol.ScheduledRecord) bool { return newer(m.Record) }); page.Next == 0 {
+		found = slices.ContainsFunc(page.Messages, func(m protocol.ScheduledRecord) bool { return newer(m.Record) })
+		if page.Next == 0 {
 			break
 		}
 		q.After = page.Next
@@ -252,7 +255,8 @@ func (s *Service) hasMessagesAfter(ctx context.Context, topic string, made time.
 		if err != nil {
 			break
 		}
-		if found = slices.ContainsFunc(page.Transactions, func(t protocol.OpenTransaction) bool { return t.StoreTime.After(made) }); page.Next == 0 {
+		found = slices.ContainsFunc(page.Transactions, func(t protocol.OpenTransaction) bool { return t.StoreTime.After(made) })
+		if page.Next == 0 {
 			break
 		}
 		q.After = page.Next

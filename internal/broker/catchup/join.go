@@ -152,7 +152,8 @@ func (s *Service) join(ctx context.Context) (again bool) {
 		return !s.saveJoining(j) || wait
 	}
 	err := s.copySettings(ctx, j.Groups, topics)
-	if j.Groups = j.Groups && len(s.uncopied(item{})) > 0; len(s.missing) == 0 && err == nil && !wait {
+	j.Groups = j.Groups && len(s.uncopied(item{})) > 0
+	if len(s.missing) == 0 && err == nil && !wait {
 		j = joining{}
 	} else if ctx.Err() == nil && len(s.missing) > 0 && (first && err != nil || time.Since(s.began) > reportPatience) && !s.warnedOfJoining {
 		s.warnedOfJoining = true

@@ -252,7 +252,8 @@ func (s *Service) update(f func()) {
 func (s *Service) merge(theirs brokerlist.List) (data []byte) {
 	s.mu.Lock()
 	data = s.data
-	if s.mu.Unlock(); len(theirs) == 0 && data != nil {
+	s.mu.Unlock()
+	if len(theirs) == 0 && data != nil {
 		return data
 	}
 	s.update(func() {

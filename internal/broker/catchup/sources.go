@@ -47,7 +47,8 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 		remote, err := readSources(want, list, func(visit Visitor) error {
 			return s.VisitMasters(ctx, func(key string) bool { return hasSource(sources, key) }, visit)
 		})
-		if sources = append(sources, remote...); err != nil && s.env.Tasks.Context().Err() == nil {
+		sources = append(sources, remote...)
+		if err != nil && s.env.Tasks.Context().Err() == nil {
 			s.env.Log.Warn("a new topic may lack the attributes that it has in other broker groups until they respond",
 				"topic", topics[0], "topics", len(topics), "err", err)
 		}
@@ -68,7 +69,8 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 					"topic[%s] is compacted, and its broker group %s is stopped: start it, or remove it with Admin.RemoveBroker", topic, key)
 			}
 		}
-		if origin.Unread = strings.Join(unread, ";"); !current {
+		origin.Unread = strings.Join(unread, ";")
+		if !current {
 			origin.Unread = cmp.Or(origin.Unread, brokerlist.Unknown)
 		}
 		origins[topic] = origin
@@ -102,7 +104,8 @@ func attributesOf(topic string, sources []Source) (found protocol.Attributes, re
 		if has && src.Entry.Misses(topic, "") {
 			continue
 		}
-		if read = append(read, src.Name); has {
+		read = append(read, src.Name)
+		if has {
 			if found == "" && !(known && src.Stopped) {
 				found = theirs
 			}

@@ -70,10 +70,14 @@ func (c *subscriptionConflicts) update(members *groups.Registry, group string, w
 		old = new(conflict)
 		c.groups[group] = old
 	}
-	if old.hash = hash; members.DifferHarmlessly(group) {
+	old.hash = hash
+	if members.DifferHarmlessly(group) {
 		old.take()
-	} else if old.unwarned = how; old.grace == nil {
-		old.grace = time.AfterFunc(conflictGrace, warn)
+	} else {
+		old.unwarned = how
+		if old.grace == nil {
+			old.grace = time.AfterFunc(conflictGrace, warn)
+		}
 	}
 	return how, true
 }

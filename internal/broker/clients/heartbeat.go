@@ -65,7 +65,8 @@ func (h *Handlers) heartbeat(_ context.Context, session *node.Session, q *protoc
 		}
 	}
 	h.Progress.MembersChanged(names...)
-	if h.membersChanged(changes); len(q.Producers) > 0 {
+	h.membersChanged(changes)
+	if len(q.Producers) > 0 {
 		h.ProducerJoined()
 	}
 	return &protocol.HeartbeatResponse{SubscriptionsWanted: wanted || q.Fingerprint == 0}, nil

@@ -182,7 +182,8 @@ func (p *Progress) Save(now time.Time, next []int64, deleted deletions) error {
 	}
 	offsets := maps.Clone(p.offsets)
 	for level, offset := range next {
-		if delete(offsets, level); offset != 0 {
+		delete(offsets, level)
+		if offset != 0 {
 			offsets[level] = offset
 		}
 	}

@@ -117,7 +117,8 @@ func (s *Schedule) Delivered(level int, next int64) {
 // Settle ends a check. If messages remain, the next check is at then, from Ready.
 func (s *Schedule) Settle(level int, then int64) {
 	l := &s.levels[level]
-	if l.checkAt = then; l.next >= l.end {
+	l.checkAt = then
+	if l.next >= l.end {
 		l.checkAt, l.ahead = never, never
 	}
 }

@@ -108,7 +108,8 @@ func (s *Service) Delete(ctx context.Context, topic string) error {
 	err := s.Persist(ctx) // syncs the log, so the offsets are not reused
 	if err != nil {
 		s.mu.Lock()
-		if delete(s.deleted, topic); before != nil {
+		delete(s.deleted, topic)
+		if before != nil {
 			s.deleted[topic] = before
 		}
 		s.mu.Unlock()

@@ -95,7 +95,8 @@ func (f *fakeLog) Records(level int, offset int64, limit, maxBytes int) (out [][
 	size := 0
 	for next = offset; next < int64(len(f.queues[level])) && len(out) < limit; next++ {
 		r := f.queues[level][next]
-		if size += len(r.rec); size > maxBytes && len(out) > 0 {
+		size += len(r.rec)
+		if size > maxBytes && len(out) > 0 {
 			break
 		}
 		if r.rec != nil {

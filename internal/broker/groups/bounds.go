@@ -73,7 +73,8 @@ func (l limits) copySubscriptions(c *protocol.ConsumerData) subscriptionSet {
 			t.bytes -= subscriptionBytes(old)
 		}
 		byTopic[s.Topic] = s
-		if t.bytes += subscriptionBytes(s); 2*t.bytes > l.session {
+		t.bytes += subscriptionBytes(s)
+		if 2*t.bytes > l.session {
 			return subscriptionSet{tooLarge: true}
 		}
 	}

@@ -15,7 +15,8 @@ func TestTwoBrokersAgreeOnAMergedRecord(t *testing.T) {
 	} {
 		for i := range int64(8) {
 			r := protocol.SubscriptionRecord{State: state, Version: 1 + i%2, UnusedMillis: i / 2 % 2}
-			if r.FromStart = Keeps(r) && i >= 4; state == protocol.SubscriptionDeclared {
+			r.FromStart = Keeps(r) && i >= 4
+			if state == protocol.SubscriptionDeclared {
 				r.FromStart, r.UnusedMillis = true, 0
 			}
 			all = append(all, r)

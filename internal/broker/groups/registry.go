@@ -518,7 +518,8 @@ func (gr *group) add(sessionID uint64, reg *registration) {
 	gr.registrations[sessionID] = reg
 	at, _ := slices.BinarySearchFunc(gr.byAge, reg, func(a, b *registration) int { return cmp.Compare(a.order, b.order) })
 	gr.byAge = slices.Insert(gr.byAge, at, reg)
-	if gr.clients[reg.clientID]++; gr.clients[reg.clientID] == 1 {
+	gr.clients[reg.clientID]++
+	if gr.clients[reg.clientID] == 1 {
 		gr.ids = slices.Insert(gr.ids, gr.index(reg.clientID), reg.clientID)
 	}
 }
@@ -530,7 +531,8 @@ func (gr *group) remove(sessionID uint64) bool {
 	gr.subscribedBytes -= reg.bytes
 	delete(gr.registrations, sessionID)
 	gr.byAge = slices.DeleteFunc(gr.byAge, func(r *registration) bool { return r == reg })
-	if gr.clients[clientID]--; gr.clients[clientID] > 0 {
+	gr.clients[clientID]--
+	if gr.clients[clientID] > 0 {
 		return false
 	}
 	delete(gr.clients, clientID)

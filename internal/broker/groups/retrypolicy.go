@@ -31,7 +31,8 @@ func CheckRetryPolicy(p *protocol.RetryPolicy) error {
 		}
 	}
 	if e := p.Exponential; e != nil {
-		if delays = append(delays, e.Initial, e.Max); e.Max < e.Initial {
+		delays = append(delays, e.Initial, e.Max)
+		if e.Max < e.Initial {
 			return fmt.Errorf("the maximum delay of %d ms is less than the initial one of %d ms", e.Max, e.Initial)
 		}
 		if e.Multiplier < 1 || e.Multiplier > maxRetryMultiplier {

@@ -50,7 +50,8 @@ func (s *Service) listLightQueues(_ context.Context, _ *node.Session, q *protoco
 			resp.Topics = append(resp.Topics, id.Topic)
 		}
 	}
-	if slices.Sort(resp.Topics); len(resp.Topics) > lite.MaxListed {
+	slices.Sort(resp.Topics)
+	if len(resp.Topics) > lite.MaxListed {
 		resp.Topics, resp.Next = resp.Topics[:lite.MaxListed], resp.Topics[lite.MaxListed-1]
 	}
 	return resp, nil
@@ -124,7 +125,8 @@ func (s *Service) groupInfo(_ context.Context, _ *node.Session, q *protocol.GetL
 	}
 	if q.Name != "" {
 		one := s.Queue(progress.Scope{Group: q.Group}, lite.Queue(parent, q.Name), 0)
-		if resp.Total = s.lagOf(one); one.BrokerOffset == 0 {
+		resp.Total = s.lagOf(one)
+		if one.BrokerOffset == 0 {
 			resp.Total.Lag = -1
 			return resp, nil
 		}
@@ -143,7 +145,8 @@ func (s *Service) groupInfo(_ context.Context, _ *node.Session, q *protocol.GetL
 	slices.SortFunc(lags, func(a, b protocol.LiteLag) int {
 		return cmp.Or(a.Oldest.Compare(b.Oldest), cmp.Compare(a.Name, b.Name))
 	})
-	if resp.Oldest = first(lags, q.Limit); len(lags) > 0 {
+	resp.Oldest = first(lags, q.Limit)
+	if len(lags) > 0 {
 		resp.Total.Oldest = lags[0].Oldest
 	}
 	return resp, nil

@@ -164,7 +164,8 @@ func (s *Service) plan(c *change, q *protocol.SyncLiteRequest) error {
 	for queue, rank := range wanted {
 		if s.claim(c, queue, rank) && q.Start != "" {
 			offset, err := s.start(q, queue)
-			if c.moves[queue] = offset; err != nil {
+			c.moves[queue] = offset
+			if err != nil {
 				return err
 			}
 		}
@@ -200,11 +201,13 @@ func (s *Service) claim(c *change, queue string, rank int64) bool {
 			c.evicted = append(c.evicted, subscribers.Claim{Key: c.client, Peer: c.conn.Peer, Queue: queue, Rank: rank})
 			return false
 		}
-		if c.evicted, c.all = append(c.evicted, others...), c.all-len(others); settings.ResetOnTakeover {
+		c.evicted, c.all = append(c.evicted, others...), c.all-len(others)
+		if settings.ResetOnTakeover {
 			c.moves[queue] = 0
 		}
 	}
-	if c.added[queue] = rank; len(others) == len(claims) {
+	c.added[queue] = rank
+	if len(others) == len(claims) {
 		c.own, c.all = c.own+1, c.all+1
 	}
 	return true

@@ -84,7 +84,8 @@ func (l *Log) Append(records ...message.Record) error {
 			list = append(list, rec) // closing an entry again has no effect
 		}
 		err := l.deliver(list)
-		if appended(err); err != nil {
+		appended(err)
+		if err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,8 @@ func (m *tableMachine) Restore(b []byte) (err error) {
 
 func (m *tableMachine) Apply(v message.View) {
 	m.applied++
-	if m.Close(statemark.Closes(v)); statemark.Opens(v) {
+	m.Close(statemark.Closes(v))
+	if statemark.Opens(v) {
 		m.Add(Entry{Position: v.Position()}, v.Topic())
 	}
 }

@@ -152,7 +152,8 @@ type Summary struct {
 func (t *Table) Summary(now int64) Summary {
 	s, counts := Summary{ByTopic: make(map[string]int), Earliest: now}, make([]int, len(t.topics)+1)
 	for _, e := range t.entries[t.first:] {
-		if counts[e.topic]++; e.Open() && e.Due <= now {
+		counts[e.topic]++
+		if e.Open() && e.Due <= now {
 			s.Due, s.Earliest = s.Due+1, min(s.Earliest, e.Due)
 		}
 	}
@@ -192,7 +193,8 @@ func (t *Table) Compact() bool {
 		next.addTopic(topic)
 	}
 	for _, e := range t.entries[t.first:] {
-		if e.topic = ids[e.topic]; e.Open() {
+		e.topic = ids[e.topic]
+		if e.Open() {
 			next.entries = append(next.entries, e)
 		}
 	}
@@ -222,7 +224,8 @@ func ParseTable(b []byte) (t Table, _ error) {
 	be := binary.BigEndian
 	for len(b) >= 2 {
 		n := int(be.Uint16(b))
-		if b = b[2:]; n == 0 {
+		b = b[2:]
+		if n == 0 {
 			break
 		}
 		if n > len(b) || t.topicIDs[string(b[:n])] != 0 {

@@ -53,7 +53,8 @@ func (m *Metadata) HasUnlogged() bool {
 // It does not wait for slaves. After an error they stay unlogged. Without failover no slave is
 // elected, so a change succeeds without its record.
 func (m *Metadata) LogChanges() (logged bool, err error) {
-	if logged, err = m.log(Deletion{}, Deletion{}); !m.cfg.Failover {
+	logged, err = m.log(Deletion{}, Deletion{})
+	if !m.cfg.Failover {
 		err = nil
 	}
 	return logged, err
@@ -66,7 +67,8 @@ func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 	defer m.logging.Unlock()
 	records, entries, needed := []*change(nil), 0, m.replicated() || begun != finished
 	withRoom := func(n int) *change {
-		if entries += n; len(records) == 0 || entries > entriesPerRecord {
+		entries += n
+		if len(records) == 0 || entries > entriesPerRecord {
 			records, entries = append(records, &change{Subscriptions: make(map[string]groups.Records)}), n
 		}
 		return records[len(records)-1]
@@ -75,7 +77,8 @@ func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 	guessed := m.hooks.AwaitsTables(SettingTables) != nil // whole entries would replace the slaves' intact ones, which take a snapshot afterwards
 	for _, t := range topics {
 		c := withRoom(1)
-		if c.TopicRevision = t.Revision; t.Deleted {
+		c.TopicRevision = t.Revision
+		if t.Deleted {
 			c.DeletedTopics = append(c.DeletedTopics, t.Name)
 		} else if !guessed {
 			c.Topics = append(c.Topics, t.Value)
@@ -83,7 +86,8 @@ func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 	}
 	for _, g := range settings {
 		c := withRoom(1 + len(g.Value.Records) + len(g.Value.Subscribed.Topics))
-		switch c.GroupRevision = g.Revision; {
+		c.GroupRevision = g.Revision
+		switch {
 		case g.Deleted:
 			c.DeletedGroups = append(c.DeletedGroups, g.Name)
 		case g.Parts == nil && !guessed:
@@ -105,7 +109,8 @@ func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 		c.Begun, c.Finished = begun, finished
 	}
 	if !needed || !m.replicated() && m.storage.Written() == 0 { // an empty log can still be restored from a slave
-		if records = nil; len(settings) > 0 {
+		records = nil
+		if len(settings) > 0 {
 			m.onlyInMemory.Store(true)
 		}
 	}

@@ -130,7 +130,8 @@ func (m *Metadata) TopicDropped(topic string, position int64, unsaved bool) {
 	if lite.IsQueue(topic) {
 		return
 	}
-	if m.hooks.TopicDropped(topic); m.cfg.Failover && unsaved {
+	m.hooks.TopicDropped(topic)
+	if m.cfg.Failover && unsaved {
 		if err := m.dropDelayed(topic, position); err != nil {
 			m.env.Log.Error("delayed messages of a deleted topic stay until the next metadata sync", "topic", topic, "err", err)
 		}

@@ -59,7 +59,8 @@ func (a *Machine) Apply(v message.View) {
 	if err == nil && !a.meta.leading.Load() {
 		last, err = a.meta.apply(c)
 	}
-	if last.position = v.Position(); err != nil {
+	last.position = v.Position()
+	if err != nil {
 		a.meta.env.Log.Error("a metadata record is invalid, and is skipped", "position", last.position, "err", err, risk.Unprotected())
 		return
 	}
@@ -96,7 +97,8 @@ func (a *Machine) Notify(position int64, unsaved bool) {
 	if last.position != position || last.change == nil {
 		return
 	}
-	if a.meta.notify(last); unsaved {
+	a.meta.notify(last)
+	if unsaved {
 		a.meta.applyReleased(last.change, position)
 	}
 	if len(last.topics)+len(last.groups) > 0 { // like the master, so that a power loss does not take it
@@ -108,7 +110,8 @@ func (a *Machine) Notify(position int64, unsaved bool) {
 func (a *Machine) saveSoon() {
 	if !a.saving.Swap(true) {
 		a.meta.env.Tasks.Go(func(ctx context.Context) {
-			if a.saving.Store(false); ctx.Err() == nil {
+			a.saving.Store(false)
+			if ctx.Err() == nil {
 				_ = a.meta.saveTables() // Persist reports the error
 			}
 		})

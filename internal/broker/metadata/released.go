@@ -37,7 +37,8 @@ func (m *Metadata) applyReleased(c *change, position int64) {
 	}
 	c.GroupRevision = m.Groups.Revision() + 1
 	changed, err := m.apply(c)
-	if m.notify(changed); err == nil {
+	m.notify(changed)
+	if err == nil {
 		err = m.saveTables()
 	}
 	if err != nil {
@@ -52,7 +53,8 @@ func (m *Metadata) dropReleased(topic string, position int64) {
 		return
 	}
 	m.Offsets.DeleteTopic(topic)
-	if m.Machine.saveSoon(); m.cfg.Failover {
+	m.Machine.saveSoon()
+	if m.cfg.Failover {
 		m.applyReleased(&change{DeletedTopics: []string{topic}}, position)
 	} else if err := m.Topics.SetIncarnation(topic, ""); err != nil {
 		m.env.Log.Error("a new topic of this name is not served until the next metadata sync", "topic", topic, "err", err)

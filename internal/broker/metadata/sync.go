@@ -67,7 +67,8 @@ func (s *Syncer) InstallPending(ctx context.Context) error {
 	if got == nil || got.Position > log.Dispatched {
 		return nil
 	}
-	if s.pending = nil; got.Position < log.Min-1 { // the log has restarted, and skipped later changes
+	s.pending = nil
+	if got.Position < log.Min-1 { // the log has restarted, and skipped later changes
 		return nil
 	}
 	if now := m.revisions(); now.Topics < got.TopicRevision || now.Groups < got.GroupRevision { // the log lacks a change
@@ -88,7 +89,8 @@ func (s *Syncer) passCommits(ctx context.Context) error {
 	for own := range slices.Chunk(s.meta.Offsets.Own(), protocol.MaxPage) {
 		ctx, cancel := context.WithTimeout(ctx, s.timeout)
 		_, err := protocol.Call(ctx, s.master, &protocol.GetAllConsumerOffsetRequest{Own: own, Epoch: epoch, OnlyOwn: true})
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return fmt.Errorf("pass commits to the master: %w", err)
 		}
 		s.meta.Offsets.Given(own)

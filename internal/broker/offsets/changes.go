@@ -90,7 +90,8 @@ func (t *Table) indexLocked(at groupQueue) {
 func (t *Table) listLocked(all, at groupQueue, listed bool) {
 	switch keys := t.index[all]; {
 	case !listed:
-		if delete(keys, at); len(keys) == 0 {
+		delete(keys, at)
+		if len(keys) == 0 {
 			delete(t.index, all)
 		}
 	case keys == nil:

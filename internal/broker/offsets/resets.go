@@ -33,7 +33,8 @@ func (t *Table) set(group, topic string, queue int, offset int64, waits bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.cellLocked(at).Store(offset)
-	if delete(t.resets, at); waits {
+	delete(t.resets, at)
+	if waits {
 		t.resets[at] = offset
 	}
 	t.movedLocked(at)

@@ -111,7 +111,8 @@ func (c *change) append(b []byte) []byte {
 		for _, n := range [...]int64{count, e.offset - previous.offset, e.pin - previous.pin, e.popTime - previous.popTime, e.deadline - previous.deadline} {
 			b = binary.AppendVarint(b, n)
 		}
-		if previous = e; count&flagFailed != 0 {
+		previous = e
+		if count&flagFailed != 0 {
 			b = binary.AppendVarint(b, e.failedAt)
 		}
 	}
@@ -154,7 +155,8 @@ func (d *decoder) length() int {
 func (d *decoder) text(like string) string {
 	n := d.length()
 	text := d.rest[:n]
-	if d.rest = d.rest[n:]; string(text) == like {
+	d.rest = d.rest[n:]
+	if string(text) == like {
 		return like
 	}
 	return string(text)

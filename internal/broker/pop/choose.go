@@ -285,7 +285,8 @@ func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
 		e := p.due[0]
 		switch v, err := s.reread(p.Key, e); {
 		case err != nil:
-			if p.leased = append(p.leased, s.postponed(p.Key, e, now, err)); r.ordered {
+			p.leased = append(p.leased, s.postponed(p.Key, e, now, err))
+			if r.ordered {
 				return
 			}
 		case v == nil || e.failures(now) == 0 && !(r.matchesTag(v) && s.Scanner.MatchSQL(r.filter, v)):

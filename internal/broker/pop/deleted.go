@@ -91,7 +91,8 @@ func (s *Service) deletion(k Key, gone []int64) (changes []change) {
 			continue
 		}
 		for ; next < offset; next++ {
-			if c.leased, c.next = append(c.leased, entry{offset: next}), next+1; len(c.leased) == entriesPerChange {
+			c.leased, c.next = append(c.leased, entry{offset: next}), next+1
+			if len(c.leased) == entriesPerChange {
 				changes, c = append(changes, c), change{Key: k}
 			}
 		}

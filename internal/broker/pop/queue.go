@@ -98,7 +98,8 @@ func (q *queue) apply(c *change, position int64) {
 	}
 	for _, offset := range c.closed {
 		e := q.find(offset)
-		if q.close(e); acknowledged && e != nil && e.behind {
+		q.close(e)
+		if acknowledged && e != nil && e.behind {
 			q.early = append(q.early, offset)
 		}
 	}

@@ -112,7 +112,8 @@ func (s *Service) QueueChanged(topic string, queue int) {
 }
 
 func (s *Service) wake(k Key, orderedOnly bool) {
-	if s.waiters.wake(k, orderedOnly); lite.IsQueue(k.Topic) {
+	s.waiters.wake(k, orderedOnly)
+	if lite.IsQueue(k.Topic) {
 		s.Lite.Changed(subscribers.Key{Group: k.Group}, k.Topic)
 	}
 }

@@ -51,7 +51,8 @@ func (s *State) Apply(v message.View) {
 		return
 	}
 	for d := (decoder{rest: v.Body()}); len(d.rest) > 0; {
-		if d.change(&s.scratch); d.err == nil { // the broker wrote it
+		d.change(&s.scratch)
+		if d.err == nil { // the broker wrote it
 			if len(v.Properties()) > 0 && len(s.scratch.leased) == 1 {
 				s.scratch.leased[0].failedAt = v.Position()
 			}
@@ -64,8 +65,10 @@ func (s *State) apply(c *change, position int64) {
 	q, committed := s.queues[c.Key], int64(-1)
 	switch {
 	case c.forget:
-		if delete(s.queues, c.Key); q != nil {
-			if s.topics[c.Topic]--; s.topics[c.Topic] == 0 {
+		delete(s.queues, c.Key)
+		if q != nil {
+			s.topics[c.Topic]--
+			if s.topics[c.Topic] == 0 {
 				delete(s.topics, c.Topic)
 			}
 		}
@@ -246,7 +249,8 @@ func (s *State) Progress(group, topic string, queueID int, from int64) (inFlight
 			if e.offset < from {
 				continue
 			}
-			if finished--; e.deadline > now && e.deliveries > 0 {
+			finished--
+			if e.deadline > now && e.deliveries > 0 {
 				inFlight++
 			}
 		}
@@ -330,7 +334,8 @@ func (s *State) each(f func(Key, *queue)) {
 func (s *State) observe(changed func(c *change, committed int64)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.changed = changed; changed != nil {
+	s.changed = changed
+	if changed != nil {
 		for k, q := range s.queues {
 			changed(&change{Key: k}, q.committed())
 		}

@@ -34,7 +34,8 @@ func TestQueueMatchesAModel(t *testing.T) {
 				}
 				c.leased = append(c.leased, e)
 			}
-			if c.next = next; rng.IntN(300) == 0 {
+			c.next = next
+			if rng.IntN(300) == 0 {
 				c.floor = rng.Int64N(next)
 			}
 			maps.DeleteFunc(model, func(offset int64, _ entry) bool { return offset < c.floor || slices.Contains(c.closed, offset) })
@@ -43,7 +44,8 @@ func TestQueueMatchesAModel(t *testing.T) {
 			}
 			var decoded change
 			(&decoder{rest: c.append(nil)}).change(&decoded)
-			if s.apply(&decoded, position); position%10 != 0 {
+			s.apply(&decoded, position)
+			if position%10 != 0 {
 				continue
 			}
 

@@ -23,7 +23,8 @@ func (s *Service) start(ctx context.Context, r *request) error {
 		_, ok := meta.Offsets.Query(r.Group, r.Topic, id)
 		return ok
 	}
-	if s.Use(ctx, r.Group, r.Topic); r.isLite() {
+	s.Use(ctx, r.Group, r.Topic)
+	if r.isLite() {
 		return nil
 	}
 	if known(max(r.Queue, 0)) {

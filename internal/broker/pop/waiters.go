@@ -54,7 +54,8 @@ func (w *waiters) join(k lineKey) *waiter {
 		p.line = &line{lineKey: k}
 		w.byTopic[k.Topic] = append(lines, p.line)
 	}
-	if p.place = p.line.polls.PushBack(p.wake); p.line.polls.Len() == 1 {
+	p.place = p.line.polls.PushBack(p.wake)
+	if p.line.polls.Len() == 1 {
 		p.line.wake()
 	}
 	return p
@@ -69,7 +70,8 @@ func (w *waiters) leave(p *waiter) {
 	defer w.mu.Unlock()
 	w.count.Add(-1)
 	l, first := p.line, p.line.polls.Front() == p.place
-	switch l.polls.Remove(p.place); {
+	l.polls.Remove(p.place)
+	switch {
 	case l.polls.Len() > 0:
 		if first {
 			l.wake()

@@ -180,7 +180,8 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 	w.State.each(func(k Key, q *queue) {
 		c := change{Key: k}
 		if q.open == 0 {
-			if c.forget = true; q.position <= idleUpTo {
+			c.forget = true
+			if q.position <= idleUpTo {
 				idle = append(idle, c)
 			}
 			return

@@ -45,7 +45,8 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 		return err
 	}
 	if q.State == protocol.SubscriptionActive && !q.FromStart {
-		if t.renew(q.Group, q.Topic); q.Deferred {
+		t.renew(q.Group, q.Topic)
+		if q.Deferred {
 			return nil
 		}
 		return t.saveRecords(q.Group) // also what a pull has begun

@@ -82,7 +82,8 @@ func scopeOf(group, topic string, sources []Source) Scope {
 			s.newest.Topics = sortedSet(slices.Concat(s.newest.Topics, saved.Topics))
 		}
 	}
-	if s.subscribed = slices.Clone(s.Topics); !s.Connected {
+	s.subscribed = slices.Clone(s.Topics)
+	if !s.Connected {
 		s.Topics, s.Broadcasting = slices.Clone(s.newest.Topics), s.newest.Broadcasting
 	}
 	s.Topics = withoutRetry(group, append(s.Topics, s.reading...))
@@ -93,7 +94,8 @@ func scopeOf(group, topic string, sources []Source) Scope {
 	counted := s.Counted()
 	for _, src := range sources {
 		if slices.ContainsFunc(counted, src.HasTopic) {
-			if s.Brokers = append(s.Brokers, src.Name); src.Down {
+			s.Brokers = append(s.Brokers, src.Name)
+			if src.Down {
 				s.Down = append(s.Down, src.Name)
 			} else if src.Outside {
 				s.Outside = append(s.Outside, src.Name)

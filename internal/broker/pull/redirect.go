@@ -20,7 +20,8 @@ func (h *Handlers) redirect(session *node.Session, q *protocol.PullMessageReques
 	}
 	first := st.MinOffset(q.Topic, q.QueueID)
 	if toStart || !reset {
-		if next = first; q.Offset == first && !other {
+		next = first
+		if q.Offset == first && !other {
 			return nil // the consumer is already there
 		}
 	}

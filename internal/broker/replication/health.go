@@ -61,7 +61,8 @@ func (r *Replica) watchHealth(ctx context.Context) {
 func (r *Replica) progress() (stored int64, pending bool) {
 	st := r.store()
 	at := st.Positions()
-	if stored = at.Written; r.cfg.SyncFlush || st.Behind() != nil {
+	stored = at.Written
+	if r.cfg.SyncFlush || st.Behind() != nil {
 		stored = at.Synced
 	}
 	return stored, st.Assigned() > stored

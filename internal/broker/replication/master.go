@@ -129,7 +129,8 @@ func (r *Replica) prepareEpoch(ctx context.Context, connected bool, beforeRestor
 
 // beginStaticRun precedes the first append of a master without failover.
 func (r *Replica) beginStaticRun() {
-	if r.logCopy.CompareAndSwap(mustCopy, noCopy); r.runBegun {
+	r.logCopy.CompareAndSwap(mustCopy, noCopy)
+	if r.runBegun {
 		return
 	}
 	r.runBegun = true

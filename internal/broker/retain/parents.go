@@ -126,7 +126,8 @@ func (l *lister) places(b liteBacklog) (places []inParent) {
 			break
 		}
 		for _, u := range units {
-			if l.budget -= u.Size; l.budget < 0 || u.Offset != next {
+			l.budget -= u.Size
+			if l.budget < 0 || u.Offset != next {
 				return places
 			}
 			record, err := l.store.Record(u.Position)

@@ -110,7 +110,8 @@ func LacksHashes(sub protocol.Subscription) bool {
 		if tag := strings.TrimFunc(part, func(r rune) bool { return r <= ' ' }); tag != "" && !slices.Contains(sub.Codes, message.TagHash(tag)) {
 			return true
 		}
-		if checked++; checked == maxCheckedTags {
+		checked++
+		if checked == maxCheckedTags {
 			break
 		}
 	}
@@ -206,7 +207,8 @@ func (s *Scanner) scan(st *store.Store, topic string, queueID int, sql string, c
 func Truncate(got *store.GetResult, end int64) {
 	got.Next = min(got.Next, end)
 	for n := len(got.Records); n > 0 && message.View(got.Records[n-1]).QueueOffset() >= end; n-- {
-		if got.Records = got.Records[:n-1]; n == 1 {
+		got.Records = got.Records[:n-1]
+		if n == 1 {
 			got.Status = store.GetNoMatch
 		}
 	}

@@ -69,7 +69,8 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 		case message.PropShardingKey, message.PropShardingKeyGo:
 			opts.ordered = true
 		case message.PropWait:
-			if opts.wait = replication.WaitConfigured; value == "false" {
+			opts.wait = replication.WaitConfigured
+			if value == "false" {
 				opts.wait = replication.NoWait
 			}
 		case message.PropReplyToClient:
@@ -176,7 +177,8 @@ func (h *Handlers) checkLightQueues(topic, list string, size int) error {
 		return illegalMessage(err)
 	}
 	const offsetSize = len("9223372036854775807,")
-	if size += len(names)*offsetSize + delayOverhead; size > message.MaxPropertiesLength {
+	size += len(names)*offsetSize + delayOverhead
+	if size > message.MaxPropertiesLength {
 		return protocol.Errorf(protocol.MessageIllegal, "with the offsets of its %d light queues the properties of a message may take %d bytes, "+
 			"maximum %d; use fewer light queues", len(names), size, message.MaxPropertiesLength)
 	}

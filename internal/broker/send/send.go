@@ -169,7 +169,8 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 		purpose = h.Tombstone(ctx, store.QueueID{Topic: topic.Name, ID: opts.queueID}, keys, bytes)
 	}
 	at, err := h.Replica.Append(ctx, batch, replication.Options{Wait: opts.wait, Purpose: purpose, Callers: callers})
-	if appended(err); err != nil {
+	appended(err)
+	if err != nil {
 		return nil, err
 	}
 	h.Stats.Stored(at.StoreTime, topic.Name, opts.messageType(), n, bytes)

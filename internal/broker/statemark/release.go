@@ -19,7 +19,8 @@ func ReleaseAll(records [][]byte, o originprops.Origin) {
 	var buf []byte
 	for i := range records {
 		r := Without(records[i])
-		if records[i] = r; o == "" {
+		records[i] = r
+		if o == "" {
 			continue
 		}
 		props := r.Properties()

@@ -29,7 +29,8 @@ type Senders struct {
 
 // Sent counts n stored messages of a session.
 func (s *Senders) Sent(now time.Time, session *node.Session, group string, n int) {
-	if session.Sent.Add(now, int64(n), 0); session.Sends.Load() || session.Sends.Swap(true) {
+	session.Sent.Add(now, int64(n), 0)
+	if session.Sends.Load() || session.Sends.Swap(true) {
 		return
 	}
 	_ = session.Register(func() { // an ended session needs no entry

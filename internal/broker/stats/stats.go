@@ -99,7 +99,8 @@ func (s *Stats) Delivered(now time.Time, group, topic string, records [][]byte) 
 // SentBack counts a failed message that was stored as a retry or a dead letter.
 func (s *Stats) SentBack(now time.Time, group, topic string, dead bool) {
 	g := s.Group(group, topic)
-	if g.SentBack.Add(now, 1, 0); dead {
+	g.SentBack.Add(now, 1, 0)
+	if dead {
 		g.DeadLetters.Add(1)
 	} else {
 		g.Retries.Add(1)

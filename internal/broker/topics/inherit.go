@@ -62,7 +62,8 @@ func (t *Table) lookUp(names []string) map[string]brokerlist.Origin {
 	}
 	found := t.o.Elsewhere(names)
 	for name, origin := range found {
-		if origin.Attributes = supported(origin.Attributes); origin.CompactedAt != "" {
+		origin.Attributes = supported(origin.Attributes)
+		if origin.CompactedAt != "" {
 			origin.Attributes = cmp.Or(origin.Attributes, Compacted)
 		}
 		origin.Attributes = brokerlist.Marked(origin.Attributes, origin.Unread)

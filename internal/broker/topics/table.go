@@ -233,7 +233,8 @@ func (t *Table) Put(now time.Time, configs ...protocol.TopicConfig) (changed boo
 			if c.Attributes, err = alter(c.Name, old.Attributes, c.Attributes, !exists); err != nil {
 				return err
 			}
-			if c.Incarnation = old.Incarnation; !exists {
+			c.Incarnation = old.Incarnation
+			if !exists {
 				c.Incarnation = t.o.NewIncarnation()
 			}
 			tx.Put(c)

@@ -74,7 +74,8 @@ func TestAFailedSaveAfterTheSecondLookUpIsReported(t *testing.T) {
 	table := open(t, file(filepath.Join(dir, "topics.json")), func(o *Options) {
 		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		o.Elsewhere = func([]string) map[string]brokerlist.Origin {
-			if retention += time.Hour; retention > time.Hour {
+			retention += time.Hour
+			if retention > time.Hour {
 				require.NoError(t, os.RemoveAll(dir))
 				require.NoError(t, os.WriteFile(dir, nil, 0o600))
 			}

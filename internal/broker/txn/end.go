@@ -158,7 +158,8 @@ func (s *Service) checkRepeated(ctx context.Context, v message.View, commit bool
 }
 
 func compareDecisions(id string, committed, commit bool) error {
-	switch id = truncate.Name(id); {
+	id = truncate.Name(id)
+	switch {
 	case committed == commit:
 		return nil
 	case committed:

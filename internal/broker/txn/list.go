@@ -38,7 +38,8 @@ func (s *Service) list(ctx context.Context, _ *node.Session, q *protocol.ListTra
 			}
 			resp.Transactions = append(resp.Transactions, t)
 		}
-		if records, bytes = records+1, bytes+len(v); records >= pageRecords || bytes >= pageBytes {
+		records, bytes = records+1, bytes+len(v)
+		if records >= pageRecords || bytes >= pageBytes {
 			resp.Next = e.Position
 			break
 		}

@@ -153,7 +153,8 @@ func (m moves) append(b []byte) []byte {
 
 func cutMoves(b []byte) (m moves, rest []byte) {
 	be := binary.BigEndian
-	for m = make(moves); len(b) >= moveSize && be.Uint16(b) == moveTag; b = b[moveSize:] {
+	m = make(moves)
+	for ; len(b) >= moveSize && be.Uint16(b) == moveTag; b = b[moveSize:] {
 		m[int64(be.Uint64(b[2:]))] = int64(be.Uint64(b[10:]))
 	}
 	return m, b

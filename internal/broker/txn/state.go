@@ -97,7 +97,8 @@ func (s *State) Snapshot() []byte {
 func (s *State) Restore(snapshot []byte) (err error) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	if s.nextIndex = 0; len(snapshot) >= 8 {
+	s.nextIndex = 0
+	if len(snapshot) >= 8 {
 		s.nextIndex, snapshot = int64(binary.BigEndian.Uint64(snapshot)), snapshot[8:]
 	}
 	s.NextIndex.Store(s.nextIndex)

@@ -96,7 +96,8 @@ func (p *ProcessSpec) loadACL(shared map[string]sharedValue) (cfg *acl.Config, e
 	if p.aclFile != "" {
 		cause = "-acl or pocketmq.aclFile"
 	} else if i := slices.IndexFunc(p.aclSwitches[:], isOn); i >= 0 {
-		if cause = aclSwitchName(i) + "=true"; i == 0 || p.initialUser.IsZero() && p.Credentials.IsZero() {
+		cause = aclSwitchName(i) + "=true"
+		if i == 0 || p.initialUser.IsZero() && p.Credentials.IsZero() {
 			return nil, fmt.Errorf("%s: %s needs accounts: name a plain_acl.yml with -acl or pocketmq.aclFile, or %s",
 				shared[aclSwitchName(i)].origin, cause, p.withoutACLFile(i))
 		}
@@ -110,7 +111,8 @@ func (p *ProcessSpec) loadACL(shared map[string]sharedValue) (cfg *acl.Config, e
 			return nil, fmt.Errorf("%s: %s=false contradicts %s: remove one of them", shared[name].origin, name, cause)
 		}
 	}
-	if cfg = new(acl.Config); p.aclFile != "" {
+	cfg = new(acl.Config)
+	if p.aclFile != "" {
 		if cfg, err = acl.Load(p.aclFile); err != nil || p.initialUser.IsZero() {
 			return cfg, err
 		}

@@ -80,7 +80,8 @@ func (f *Flags) Define(cmd *cobra.Command) {
 	boolFlag := func(name string, v **bool, usage string) {
 		flags.BoolFunc(name, usage, func(text string) error {
 			on, err := strconv.ParseBool(strings.TrimSpace(text))
-			if *v = &on; err != nil {
+			*v = &on
+			if err != nil {
 				return errors.New("want true or false")
 			}
 			return nil
@@ -136,7 +137,8 @@ func (f *Flags) Define(cmd *cobra.Command) {
 	keyFlag("tx-interval", "", "transactionCheckInterval", "look for transactions to check every `TIME` (default: 60s; with -strict 30s)")
 
 	flags.Func("dir", "keep data in `DIR` (default: temporary, removed on exit)", func(text string) error {
-		if f.ofProcess = append(f.ofProcess, assignment{"pocketmq.dir", text}); text == "" {
+		f.ofProcess = append(f.ofProcess, assignment{"pocketmq.dir", text})
+		if text == "" {
 			return errors.New("empty path: omit the flag to use a temporary directory")
 		}
 		return nil

@@ -88,7 +88,8 @@ func nameKey(name, field string, v *string, example string) Key {
 
 func pathKey(name string, v *string) Key {
 	return Key{Name: name, get: func() string { return *v }, set: func(text string) error {
-		if *v = format.ExpandHome(text); text == "" {
+		*v = format.ExpandHome(text)
+		if text == "" {
 			return errors.New("empty path")
 		}
 		return nil

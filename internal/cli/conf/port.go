@@ -40,7 +40,8 @@ func (f *Flags) definePort(cmd *cobra.Command) {
 		return err
 	})
 	flags.Func("advertise-file", "with -listen: wait until `FILE` holds HOST:PORT and a newline, delete it, and advertise that address", func(text string) error {
-		if f.port.File = format.ExpandHome(text); text == "" {
+		f.port.File = format.ExpandHome(text)
+		if text == "" {
 			return errors.New("empty path: name the file that will hold the address")
 		}
 		return nil
@@ -107,7 +108,8 @@ func (f *Flags) checkPortFlags() error {
 			extra = append(extra, name)
 		}
 	}
-	switch slices.Sort(extra); {
+	slices.Sort(extra)
+	switch {
 	case extra != nil:
 		return fmt.Errorf("-listen is the only address of the name server, the broker and gRPC: remove %s; "+
 			"to drop the flags of the container image, replace its entrypoint", strings.Join(extra, ", "))
@@ -121,7 +123,8 @@ func (f *Flags) checkPortFlags() error {
 func (f *Flags) checkOneBroker(s *Settings) error {
 	flag := "-listen"
 	if !f.port.Listen.IsValid() {
-		if flag = "-advertise HOST:PORT"; f.port.Advertised == 0 {
+		flag = "-advertise HOST:PORT"
+		if f.port.Advertised == 0 {
 			return nil
 		}
 	}

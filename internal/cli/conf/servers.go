@@ -382,7 +382,8 @@ func (b *BrokerSpec) retentionKey() Key {
 	k := durationKey("fileReservedTime", "", &b.Config.Retention, 3*format.Day, time.Hour)
 	set, get := k.set, k.get
 	k.set = func(text string) error {
-		if b.Config.Retention = format.None; format.IsNone(text) {
+		b.Config.Retention = format.None
+		if format.IsNone(text) {
 			return nil
 		}
 		return set(text)
@@ -423,7 +424,8 @@ func (b *BrokerSpec) subscriptionsKey() Key {
 			b.Config.Subscriptions = make(map[string][]string)
 			for _, entry := range format.SplitList(text) {
 				group, topic, _ := strings.Cut(entry, ":")
-				if group, topic = strings.TrimSpace(group), strings.TrimSpace(topic); group == "" || topic == "" {
+				group, topic = strings.TrimSpace(group), strings.TrimSpace(topic)
+				if group == "" || topic == "" {
 					return fmt.Errorf("%s: want GROUP:TOPIC", entry)
 				}
 				b.Config.Subscriptions[group] = append(b.Config.Subscriptions[group], topic)

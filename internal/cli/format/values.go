@@ -246,7 +246,8 @@ func PositiveFlag(v *int) func(string) error {
 // ParsePositive parses a number of at least 1 into v.
 func ParsePositive(text string, v *int) error {
 	n, err := strconv.ParseInt(text, 10, 32)
-	if *v = int(n); err != nil || n <= 0 {
+	*v = int(n)
+	if err != nil || n <= 0 {
 		return errors.New("want a positive whole number")
 	}
 	return nil

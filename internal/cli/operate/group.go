@@ -226,14 +226,16 @@ func showAllLags(ctx context.Context, s *Session) error {
 		v := groupLagView{Group: name, Topics: []string{}}
 		queues, err := s.Admin.Lag(ctx, name)
 		for _, q := range queues {
-			if v.Lag += q.Lag; !message.IsRetryTopic(q.Queue.Topic) && !slices.Contains(v.Topics, q.Queue.Topic) {
+			v.Lag += q.Lag
+			if !message.IsRetryTopic(q.Queue.Topic) && !slices.Contains(v.Topics, q.Queue.Topic) {
 				v.Topics = append(v.Topics, q.Queue.Topic)
 			}
 		}
 		lag := "unknown"
 		switch {
 		case err != nil:
-			if v.Unknown = s.textOf(err); !errors.Is(err, pocketmq.ErrNotFound) {
+			v.Unknown = s.textOf(err)
+			if !errors.Is(err, pocketmq.ErrNotFound) {
 				failure = cmp.Or(failure, err)
 			}
 		case len(queues) == 0:
@@ -347,7 +349,8 @@ func groupResetCommand(f *ClientFlags) *cobra.Command {
 			"  pocketmq group reset billing orders --to broker-a/0@1",
 	}
 	definePosition(cmd, "to", "the new `POSITION`; required", func(text string) error {
-		if toPlace = ""; strings.Contains(text, "@") {
+		toPlace = ""
+		if strings.Contains(text, "@") {
 			toPlace = text
 			return nil
 		}

@@ -91,7 +91,8 @@ const maxCellRunes = 60
 func shortened(text string) string {
 	n := 0
 	for i := range text {
-		if n++; n > maxCellRunes {
+		n++
+		if n > maxCellRunes {
 			return text[:i] + "..."
 		}
 	}

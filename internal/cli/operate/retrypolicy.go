@@ -22,7 +22,8 @@ func parseRetryPolicy(text string) (*pocketmq.RetryPolicy, error) {
 		return policy, nil
 	case exponential && len(fields) == 3:
 		policy.Multiplier, _ = strconv.Atoi(fields[2])
-		if fields = fields[:2]; policy.Multiplier < 1 {
+		fields = fields[:2]
+		if policy.Multiplier < 1 {
 			return nil, invalid
 		}
 	case exponential || len(fields) == 0:

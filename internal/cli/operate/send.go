@@ -144,7 +144,8 @@ func send(ctx context.Context, s *Session, m pocketmq.Message, bodies iter.Seq2[
 				fmt.Fprintf(s.Env.Err, "created topic %s; if the name is a mistake, run pocketmq topic delete %[1]s\n", m.Topic)
 			}
 		}
-		if sent++; err != nil {
+		sent++
+		if err != nil {
 			return fmt.Errorf("message %d: %w", sent, err)
 		}
 	}

@@ -195,7 +195,8 @@ func describeTopic(ctx context.Context, s *Session, args []string) error {
 		}
 		b := TopicBrokerView{Broker: q.BrokerName, ReadQueues: q.ReadQueues, WriteQueues: q.WriteQueues, Perm: q.Perm.String()}
 		if i := slices.IndexFunc(settings, func(t pocketmq.TopicSettings) bool { return t.Brokers[0] == b.Broker }); i >= 0 {
-			if b.Attributes = settings[i].Attributes; settings[i].Retention != 0 {
+			b.Attributes = settings[i].Attributes
+			if settings[i].Retention != 0 {
 				retentions = append(retentions, format.FormatTopicRetention(settings[i].Retention))
 			}
 		}

@@ -66,7 +66,8 @@ func awaitAddress(ctx context.Context, file string, note func(format string, arg
 				break
 			}
 		}
-		if last = data; waited == patience {
+		last = data
+		if waited == patience {
 			note("still waiting for HOST:PORT and a newline in %s", file)
 		}
 		if err := node.Sleep(ctx, poll); err != nil {

@@ -84,7 +84,8 @@ func Command(env *command.Env) *cobra.Command {
 		Annotations: map[string]string{command.ExitCodes: serveExitCodes},
 		Args:        command.WantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.Vars = env.Vars; withStdin {
+			f.Vars = env.Vars
+			if withStdin {
 				defer removeKitDir()
 				return runServe(untilEOF(cmd.Context(), env.In), &f, env, noteTo(env, "serve"))
 			}
@@ -266,7 +267,8 @@ func WarnOfSettings(s *conf.Settings, run *Servers, note func(format string, arg
 	if s.Local && s.AllTemporary() {
 		note("data is deleted on exit: add -dir")
 	}
-	if slices.Sort(remote); remote != nil {
+	slices.Sort(remote)
+	if remote != nil {
 		note("no name server runs in this process; the brokers register with %s", strings.Join(slices.Compact(remote), ";"))
 	}
 }

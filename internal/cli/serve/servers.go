@@ -77,7 +77,8 @@ func startServers(ctx context.Context, f *conf.Flags, s *conf.Settings, port *li
 
 func (run *Servers) setTransport(s *conf.Settings, port *listen.PortConfig) {
 	tcp := pocketmq.TCPWith(s.TCP)
-	switch run.transport, run.links = tcp, linksOf(tcp); {
+	run.transport, run.links = tcp, linksOf(tcp)
+	switch {
 	case port != nil:
 		run.port = tcp.(listen.Sharer).SharePort(*port)
 		run.transport = forwarded{run.port, port.Advertised}

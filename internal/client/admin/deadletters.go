@@ -39,7 +39,8 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 		known[m.MsgID], known[m.OffsetMsgID] = true, true
 	}
 	for _, id := range ids {
-		if wanted[id] = true; !known[id] {
+		wanted[id] = true
+		if !known[id] {
 			return nil, protocol.Tagged("the group has no dead letter "+id, protocol.ErrNotFound)
 		}
 	}
@@ -75,17 +76,20 @@ func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []stri
 		}
 		if how.Delete && len(batch) > 0 {
 			if failure := a.deleteDeadLetters(ctx, group, batch[0].Queue, batch); failure != nil {
-				if err = errors.Join(err, failure); !how.Resend {
+				err = errors.Join(err, failure)
+				if !how.Resend {
 					names = nil
 				}
 			} else if errors.Is(err, protocol.ErrDiskFull) { // the deletion makes room for the next resend
 				err = nil
 			}
 		}
-		if resolved = append(resolved, names...); err != nil {
+		resolved = append(resolved, names...)
+		if err != nil {
 			return resolved, err
 		}
-		if runs[0] = rest; len(rest) == 0 {
+		runs[0] = rest
+		if len(rest) == 0 {
 			runs = runs[1:]
 		}
 	}

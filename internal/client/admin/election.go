@@ -99,7 +99,8 @@ func callMasterWithin[R any](ctx context.Context, a *Admin, m master, q protocol
 	elects := false
 	for pause := client.FirstMasterPause; ; pause = min(2*pause, client.MaxMasterPause) {
 		resp, err := callUntilReplaced(ctx, a, m, q)
-		if patience -= pause; err == nil || ctx.Err() != nil || patience < 0 || !mayBeElection(q, err) {
+		patience -= pause
+		if err == nil || ctx.Err() != nil || patience < 0 || !mayBeElection(q, err) {
 			return resp, err
 		}
 		if !elects && !errors.Is(err, protocol.ErrNotMaster) {
@@ -147,10 +148,12 @@ func callUntilReplaced[R any](ctx context.Context, a *Admin, m master, q protoco
 		}
 	})
 	resp, err := client.Call(ctx, a.client, *m.addr, q)
-	if cancel(); slow.Stop() {
+	cancel()
+	if slow.Stop() {
 		watch.Done()
 	}
-	if watch.Wait(); replaced && errors.Is(err, context.Canceled) {
+	watch.Wait()
+	if replaced && errors.Is(err, context.Canceled) {
 		err = fmt.Errorf("the master of %s at %s was replaced before it responded: %w", m.name, *m.addr, protocol.ErrUnknownOutcome)
 	}
 	return resp, err

@@ -164,7 +164,8 @@ func callReplicas[R any](ctx context.Context, a *Admin, r *replicas, q protocol.
 		if err == nil || errors.Is(err, protocol.ErrNotFound) {
 			return resp, err
 		}
-		if errs = append(errs, err); r.masterErr == nil {
+		errs = append(errs, err)
+		if r.masterErr == nil {
 			r.masterErr = err
 		}
 	}

@@ -69,7 +69,8 @@ func (a *Admin) Locate(ctx context.Context, host netip.AddrPort, position int64,
 	var originErr error // explains a failure better than those of the others
 	results, _ := onMasters(ctx, append(others, origin), func(ctx context.Context, b master) (*message.Ext, error) {
 		if b != origin {
-			if <-patience.Done(); ctx.Err() != nil {
+			<-patience.Done()
+			if ctx.Err() != nil {
 				return nil, nil
 			}
 		}

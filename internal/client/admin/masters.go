@@ -190,7 +190,8 @@ func (a *Admin) mastersToChange(ctx context.Context, names []string) ([]master, 
 // reach is mastersToChange. Without names, it also returns what listGroups reports as stopped in their cluster.
 func (a *Admin) reach(ctx context.Context, names []string) (_ []master, stopped []protocol.BrokerData, _ error) {
 	groups, err := a.awaitMasters(ctx, forChange, names, func() (groups []protocol.BrokerData, err error) {
-		if groups, stopped, err = a.listGroups(ctx); len(names) == 0 {
+		groups, stopped, err = a.listGroups(ctx)
+		if len(names) == 0 {
 			return groups, cmp.Or(err, oneCluster(groups))
 		}
 		return withStopped(groups, namesOf(stopped, func(name string) bool { return !slices.Contains(names, name) })), err

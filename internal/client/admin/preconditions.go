@@ -35,7 +35,8 @@ func (a *Admin) requireNewTopic(ctx context.Context, topic string) error {
 	}
 	_, err := a.routedGroups(ctx, topic)
 	if errors.Is(err, protocol.ErrNoRoute) {
-		if err = nil; !a.isOnStopped(ctx, topic) {
+		err = nil
+		if !a.isOnStopped(ctx, topic) {
 			return nil
 		}
 	}

@@ -104,7 +104,8 @@ func (a *Admin) readQueues(ctx context.Context, s Search) (found []*message.Ext,
 		queues, err := a.readableQueues(ctx, m, s.Topic)
 		for id, bounds := range queues {
 			more, err := a.readQueue(ctx, m, id, bounds, s)
-			if p.found = s.page(append(p.found, more...)); stops(err) {
+			p.found = s.page(append(p.found, more...))
+			if stops(err) {
 				return p, err
 			}
 			p.skipped = cmp.Or(p.skipped, err)

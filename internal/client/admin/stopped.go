@@ -192,7 +192,8 @@ func (a *Admin) RemoveBroker(ctx context.Context, name string) error {
 			stays := slices.Contains(running, e.Addr) || running != nil && (key == name || key == name+"/0")
 			return brokerlist.GroupOf(key) == name && !stays && a.inCluster(protocol.BrokerData{Cluster: e.Cluster})
 		})
-		if found.CompareAndSwap(false, len(removals) > 0 || list[name].Removed); len(removals) > 0 {
+		found.CompareAndSwap(false, len(removals) > 0 || list[name].Removed)
+		if len(removals) > 0 {
 			data, _ := removals.Encode() // smaller than the list
 			_, err = protocol.Call(ctx, conn, &protocol.MergeBrokerListRequest{List: data, Durable: true})
 		}

@@ -246,7 +246,8 @@ func (a *Admin) HasWritePerm(ctx context.Context, broker string) (writable bool,
 		}
 		return writable
 	}
-	if read(broker); !routed && (err == nil || errors.Is(err, protocol.ErrNoRoute)) {
+	read(broker)
+	if !routed && (err == nil || errors.Is(err, protocol.ErrNoRoute)) {
 		var topics []string
 		topics, err = a.ClusterTopics(ctx, false)
 		_ = slices.ContainsFunc(topics, read)

@@ -45,7 +45,8 @@ func (a *Admin) Track(ctx context.Context, m *message.Ext) (list []Delivery, _ e
 	var errs []error
 	for _, group := range readers.Groups {
 		d, err := a.progress(ctx, at, group, m)
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			first = append(first, d)
 		}
 	}
@@ -59,7 +60,8 @@ func (a *Admin) Track(ctx context.Context, m *message.Ext) (list []Delivery, _ e
 		} else {
 			d, err = a.outcome(ctx, at, d, m)
 		}
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			list = append(list, d)
 		}
 	}
@@ -86,7 +88,8 @@ func (a *Admin) progress(ctx context.Context, at master, group string, m *messag
 	listed := len(open.Messages) > 0 && open.Messages[0].Offset == m.QueueOffset
 	if listed && open.Popped {
 		u := open.Messages[0]
-		if d.State, d.Failures = retrying, d.Failures+int(u.Failures); u.Due.After(time.Now()) {
+		d.State, d.Failures = retrying, d.Failures+int(u.Failures)
+		if u.Due.After(time.Now()) {
 			d.State, d.Due, d.Failures = inFlight, u.Due, max(0, d.Failures-1) // the latest attempt may still succeed
 		}
 		return d, nil

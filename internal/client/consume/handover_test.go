@@ -86,7 +86,8 @@ type handoverConn struct {
 
 func (c handoverConn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	if _, ok := q.(*protocol.PullMessageRequest); ok {
-		if c.client.notePull(c.addr); c.addr == "former" {
+		c.client.notePull(c.addr)
+		if c.addr == "former" {
 			return nil, c.client.failure
 		}
 	}

@@ -197,7 +197,8 @@ func decodeOffsets(data []byte) (map[message.Queue]localOffset, error) {
 	if !s.skip("}") {
 		return nil, s.unexpected("}")
 	}
-	if s.skipSpace(); len(s.rest) > 0 {
+	s.skipSpace()
+	if len(s.rest) > 0 {
 		return nil, s.unexpected("the end")
 	}
 	offsets := make(map[message.Queue]localOffset, len(table))

@@ -347,7 +347,8 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	}
 	cm.table.mu.Lock()
 	h.accepted = h.accepted || sends
-	if h.noTopic, h.noTopicLogged = false, false; q.Incarnation == "" || q.Incarnation == h.incarnation {
+	h.noTopic, h.noTopicLogged = false, false
+	if q.Incarnation == "" || q.Incarnation == h.incarnation {
 		h.committed = q.Offset
 	}
 	h.poll.announced = h.poll.announced || announces && seeks == h.seeks

@@ -41,7 +41,8 @@ func (w *worker) failInOrder(err error) {
 		}
 		wp.stats.counters.Failed += int64(len(left))
 	}
-	if w.claimed, h.lastFailure = left, err; !cancelled && len(left) > 0 && !left[0].dead {
+	w.claimed, h.lastFailure = left, err
+	if !cancelled && len(left) > 0 && !left[0].dead {
 		h.wait = orderlyWait{due: v.due, unsaved: !v.due.IsZero() && wp.cfg.Model == protocol.Clustering}
 	}
 	saves := h.wait.unsaved

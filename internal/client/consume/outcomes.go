@@ -249,7 +249,8 @@ func (ow *outcomeWaiter) renew(h *heldQueue, round time.Time) (served bool) {
 func (ow *outcomeWaiter) giveUp(h *heldQueue) {
 	ctx, cancel := context.WithTimeout(ow.tasks.settleCtx, leaveTimeout)
 	defer cancel()
-	for ow.makeDue(h); ctx.Err() == nil; {
+	ow.makeDue(h)
+	for ctx.Err() == nil {
 		if ow.pass(ctx, h) {
 			continue
 		}

@@ -54,7 +54,8 @@ func (o *Owners) Record(group string, to Owner, r Rebalanced) (moves []Move) {
 		if q.QueueID < 0 || slices.Contains(r.Before, q) {
 			continue // popped by all members, or not new: its next owner may already have recorded it
 		}
-		if owners[q] = to; !known || from.Client == to.Client {
+		owners[q] = to
+		if !known || from.Client == to.Client {
 			continue
 		}
 		move := Move{from.Client, append(byOwner[from.Client].Queues, q), r.Reason}

@@ -64,7 +64,8 @@ func (c *Consumer) Resume(queues ...message.Queue) { c.setPaused(false, queues) 
 func (c *Consumer) setPaused(paused bool, queues []message.Queue) {
 	c.pauses.set(paused, queues)
 	if r := c.run.Load(); r != nil {
-		if r.flow.reblock(""); paused {
+		r.flow.reblock("")
+		if paused {
 			r.popper.returnPrefetched()
 		}
 	}

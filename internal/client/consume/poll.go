@@ -102,7 +102,8 @@ func (po *poller) finishReturned() {
 	po.table.mu.Lock()
 	defer po.table.mu.Unlock()
 	for i, h := range po.returned {
-		if h.poll.listed = false; !h.pq.gone && h.poll.decoding == 0 {
+		h.poll.listed = false
+		if !h.pq.gone && h.poll.decoding == 0 {
 			h.poll.due = h.poll.position
 		}
 		po.returned[i] = nil

@@ -140,7 +140,8 @@ func (pp *popper) awaitMessages(ctx context.Context, h *heldQueue) {
 	switch {
 	case turn.Err() != nil:
 	case err != nil:
-		if pp.failed(ctx, h, err); !pp.brokers.masterChanged(h.queue.BrokerName, addr) {
+		pp.failed(ctx, h, err)
+		if !pp.brokers.masterChanged(h.queue.BrokerName, addr) {
 			_ = node.Sleep(turn, pp.cfg.PullErrorDelay)
 		}
 	case !has && time.Since(began) < pp.cfg.PullSuspend/2: // the broker did not wait, so an immediate retry would spin
@@ -276,7 +277,8 @@ func (pp *popper) ended(h *heldQueue, resp *protocol.PopMessageResponse, err err
 	pp.table.mu.Lock()
 	p := h.pop
 	p.busy, p.available, p.throttled = false, false, h.outcomes.fills(pp.cfg)
-	if p.fruitless++; err == nil {
+	p.fruitless++
+	if err == nil {
 		if len(resp.Records) > 0 {
 			p.maxPrefetch = resp.MaxPrefetch
 			pp.isPocketMQ[h.queue.BrokerName] = resp.MaxReconsumeTimes != nil
@@ -411,7 +413,8 @@ func (pp *popper) run(f func()) {
 	default:
 	}
 	pp.tasks.spawn(func() {
-		for f(); pp.idle.Add(1) <= maxIdle; f() {
+		f()
+		for ; pp.idle.Add(1) <= maxIdle; f() {
 			select {
 			case f = <-pp.calls:
 				pp.idle.Add(-1)

@@ -156,7 +156,8 @@ func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack, urgency 
 			if movedAway(err) {
 				return err
 			}
-			if first = cmp.Or(first, err); err != nil {
+			first = cmp.Or(first, err)
+			if err != nil {
 				invalid.Add(1)
 			}
 		}
@@ -253,7 +254,8 @@ func (pp *popper) callForReceipt(ctx context.Context, ack protocol.Ack, f func(c
 		if !movedAway(err) || ctx.Err() != nil || time.Since(began) >= ackPatience {
 			return err
 		}
-		if pp.brokers.refresh(ctx, topic); !pp.brokers.masterChanged(broker, addr) && node.Sleep(ctx, pause) != nil {
+		pp.brokers.refresh(ctx, topic)
+		if !pp.brokers.masterChanged(broker, addr) && node.Sleep(ctx, pause) != nil {
 			return errors.Join(err, ctx.Err())
 		}
 	}

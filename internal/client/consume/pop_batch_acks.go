@@ -88,7 +88,8 @@ func (pp *popper) sendAllLocked(ctx context.Context, h *heldQueue, background bo
 			defer pp.table.mu.Unlock()
 			pp.sendWaitingLocked(ctx, h)
 		})
-		if pp.sendWaitingLocked(ctx, h); !late.Stop() {
+		pp.sendWaitingLocked(ctx, h)
+		if !late.Stop() {
 			pp.table.mu.Unlock()
 			<-sent
 			pp.table.mu.Lock()

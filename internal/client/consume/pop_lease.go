@@ -66,10 +66,12 @@ func (pp *popper) leaseLocked(batches []popBatch, version int64, began time.Time
 			pp.renewNowLocked(l)
 			return
 		}
-		if early = false; last.prefetched && last.lease != nil {
+		early = false
+		if last.prefetched && last.lease != nil {
 			pp.returnPrefetchedLocked()
 		}
-		if pp.returnWaitingLocked(l); l.open > 0 {
+		pp.returnWaitingLocked(l)
+		if l.open > 0 {
 			l.timer.Reset(l.untilRenewal())
 		}
 	})
@@ -118,10 +120,12 @@ func (pp *popper) unleaseLocked(b *popBatch) bool {
 	if l == nil {
 		return false
 	}
-	if b.lease = nil; b.timer != nil {
+	b.lease = nil
+	if b.timer != nil {
 		b.timer.Stop()
 	}
-	if l.open--; l.open == 0 {
+	l.open--
+	if l.open == 0 {
 		l.timer.Stop()
 		delete(pp.leases, l)
 	}
@@ -182,7 +186,8 @@ func (pp *popper) renew(b *popBatch) {
 	}
 	done, halted, abandoned := make(chan struct{}), pp.tasks.halted, b.lease.abandoned
 	overdue := !halted && !b.overdue.IsZero() && !time.Now().Before(b.overdue)
-	if b.renewing = done; overdue || abandoned {
+	b.renewing = done
+	if overdue || abandoned {
 		pp.unleaseLocked(b)
 	}
 	pp.table.mu.Unlock()

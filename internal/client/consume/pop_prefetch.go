@@ -59,10 +59,12 @@ func (p *prefetch) window(cfg *Config) int {
 
 // noteCall follows a handler call.
 func (p *prefetch) noteCall(messages int, took time.Duration, failed bool) {
-	if p.callTime += (took - p.callTime) / 8; p.consumed == 0 {
+	p.callTime += (took - p.callTime) / 8
+	if p.consumed == 0 {
 		p.callTime = took
 	}
-	if p.consumed = min(p.consumed+messages, maxWindow); failed {
+	p.consumed = min(p.consumed+messages, maxWindow)
+	if failed {
 		p.consumed = 0
 	}
 }
@@ -119,7 +121,8 @@ func (pp *popper) returnPrefetched() {
 // returnPrefetchedLocked closes the window, and hands its messages back in the background. It needs
 // one request for each queue of a pop.
 func (pp *popper) returnPrefetchedLocked() {
-	if pp.prefetch.consumed = 0; pp.prefetch.waiting == 0 {
+	pp.prefetch.consumed = 0
+	if pp.prefetch.waiting == 0 {
 		return
 	}
 	var ranges []*popBatch // each begins a request

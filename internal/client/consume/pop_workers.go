@@ -35,7 +35,8 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 		for _, other := range wp.deferred {
 			wp.table.offerLocked(other)
 		}
-		if wp.deferred = nil; len(msgs) > 0 {
+		wp.deferred = nil
+		if len(msgs) > 0 {
 			pf.notePop(wp.cfg, h, batches)
 			wp.receiveLocked(batches)
 			wp.popper.leaseLocked(batches, version, began)

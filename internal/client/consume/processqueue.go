@@ -101,7 +101,8 @@ type loan struct {
 // caller to run after unlocking. l may be nil.
 func (l *loan) repay(due []func()) []func() {
 	if l != nil {
-		if l.left--; l.left == 0 {
+		l.left--
+		if l.left == 0 {
 			return append(due, l.release)
 		}
 	}
@@ -442,7 +443,8 @@ func (p *processQueue) bounds() (first, last int64) {
 func (p *processQueue) inHandlers() (r protocol.OffsetRange) {
 	for seq := p.head; seq < p.cursor; seq++ {
 		if s := p.at(seq); s.state == slotTaken {
-			if r.Count++; r.Count == 1 {
+			r.Count++
+			if r.Count == 1 {
 				r.Min = s.offset
 			}
 			r.Max = s.offset

@@ -331,7 +331,8 @@ func (pl *puller) refused(ctx context.Context, h *heldQueue, addr string, conn p
 // pullElsewhere handles a pull that a former master refused. The next pull goes to the new master,
 // or once to a slave if there is none yet.
 func (pl *puller) pullElsewhere(ctx context.Context, h *heldQueue, former string, err error) time.Duration {
-	if pl.brokers.refresh(ctx, h.queue.Topic); pl.brokers.masterChanged(h.queue.BrokerName, former) {
+	pl.brokers.refresh(ctx, h.queue.Topic)
+	if pl.brokers.masterChanged(h.queue.BrokerName, former) {
 		return 0
 	}
 	slave, ok := pl.brokers.slaveOf(h.queue)

@@ -42,7 +42,8 @@ func (r *recorder) record(ctx context.Context, sub subscription, routed bool) (s
 		return false
 	}
 	err := r.cfg.client.RecordSubscription(ctx, r.cfg.Group, sub.topic, len(r.recorded) >= maxAwaitedRecords)
-	if r.unsupported = errors.Is(err, protocol.ErrNotSupported); err != nil {
+	r.unsupported = errors.Is(err, protocol.ErrNotSupported)
+	if err != nil {
 		r.log.Debug("subscription not recorded", "topic", sub.topic, "error", err)
 		if !permanent(err) {
 			if !done && ctx.Err() == nil {

@@ -358,7 +358,8 @@ func (re *redelivery) sendToRetry(ctx context.Context, last string, failure erro
 		if err == nil || stored(err) {
 			return nil
 		}
-		if errs = append(errs, err); ctx.Err() != nil {
+		errs = append(errs, err)
+		if ctx.Err() != nil {
 			break
 		}
 	}

@@ -44,7 +44,8 @@ func (r *run) close() error {
 	if r.halt() {
 		r.commits.warn(r.finish(r.tasks.base, true, nil))
 	}
-	if <-r.stopped; r.result.waited {
+	<-r.stopped
+	if r.result.waited {
 		return r.result.running
 	}
 	return r.awaitCancelled()

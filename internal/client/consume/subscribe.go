@@ -92,7 +92,8 @@ func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
 	if left > 0 {
 		r.popper.abandon(topic)
 	}
-	if r.flow.retire(topic, -1); left > 0 {
+	r.flow.retire(topic, -1)
+	if left > 0 {
 		r.rebalancer.trigger(subscribed)
 		return c.cfg.opError(op, fmt.Errorf("%d handlers still run, their messages will be redelivered: %w: %w", left, protocol.ErrHandlersRunning, ctx.Err()))
 	}

@@ -65,7 +65,8 @@ func (s *subscriptions) readRetries(read bool, now time.Time) bool {
 	if !s.polled || s.byTopic[s.retryTopic].internal == read {
 		return false
 	}
-	if s.nextLocked(now); read {
+	s.nextLocked(now)
+	if read {
 		s.addRetryTopicLocked(now)
 	} else {
 		delete(s.byTopic, s.retryTopic)

@@ -119,7 +119,8 @@ func (qt *queueTable) holdLocked(h *heldQueue) {
 func (qt *queueTable) unholdLocked(q message.Queue) {
 	delete(qt.held, q)
 	qt.changes++
-	if delete(qt.byTopic[q.Topic], q); len(qt.byTopic[q.Topic]) == 0 {
+	delete(qt.byTopic[q.Topic], q)
+	if len(qt.byTopic[q.Topic]) == 0 {
 		delete(qt.byTopic, q.Topic)
 	}
 }

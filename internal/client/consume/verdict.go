@@ -182,7 +182,8 @@ func judge(err error, n int) verdict {
 	case errors.As(err, &dead):
 		v.dead = true
 	case errors.As(err, &after):
-		if v.level = max(after.level, 0); after.wait > 0 {
+		v.level = max(after.level, 0)
+		if after.wait > 0 {
 			v.due = time.Now().Add(after.wait).Round(0) // on the wall clock, which also counts a suspend
 		}
 	}

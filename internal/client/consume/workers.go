@@ -218,7 +218,8 @@ func (w *worker) wakeLoops() {
 // deliver decodes the claim and calls the handler. next acknowledges what is left in claimed.
 func (w *worker) deliver() {
 	if w.claimed[0].dead { // an earlier attempt to store the dead letter failed
-		if w.deadLetterLeading(); len(w.claimed) == 0 || w.claimed[0].dead {
+		w.deadLetterLeading()
+		if len(w.claimed) == 0 || w.claimed[0].dead {
 			w.suspend(true)
 			return
 		}

@@ -116,7 +116,8 @@ func (r renamer) list(v reflect.Value, field string) {
 	case elem == reflect.Struct, elem == reflect.Slice, holdsName(field):
 		own, n := reflect.MakeSlice(v.Type(), v.Len(), v.Len()), 0
 		for i := range v.Len() {
-			if own.Index(n).Set(v.Index(i)); r.value(own.Index(n), field) {
+			own.Index(n).Set(v.Index(i))
+			if r.value(own.Index(n), field) {
 				n++
 			}
 		}
@@ -133,7 +134,8 @@ func (r renamer) table(v reflect.Value, field string) {
 	}
 	own := reflect.MakeMapWithSize(v.Type(), v.Len())
 	for key, elem := range v.Seq2() {
-		if key, elem = copyOf(key), copyOf(elem); r.value(key, field) && r.value(elem, "") {
+		key, elem = copyOf(key), copyOf(elem)
+		if r.value(key, field) && r.value(elem, "") {
 			own.SetMapIndex(key, elem)
 		}
 	}

@@ -55,14 +55,16 @@ func (b *asyncBatch) seal(timeout time.Duration) {
 		}
 		b.deadline = later(b.deadline, deadline)
 	}
-	if b.ctx = b.sends[0].ctx; watched && len(b.sends) > 1 {
+	b.ctx = b.sends[0].ctx
+	if watched && len(b.sends) > 1 {
 		b.ctx, b.cancel = context.WithCancel(context.WithoutCancel(b.ctx))
 	}
 }
 
 // leave notes an abandoned send.
 func (b *asyncBatch) leave() {
-	if b.live--; b.live == 0 {
+	b.live--
+	if b.live == 0 {
 		b.cancel()
 	}
 }

@@ -176,7 +176,8 @@ func (p *Producer) runShared(to destination, r, before *sharedRequest) {
 func (s *sharedRequests) leave(r *sharedRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r.left++; r.left == r.n {
+	r.left++
+	if r.left == r.n {
 		r.closed = true
 		r.abandon()
 	}

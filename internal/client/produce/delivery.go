@@ -238,7 +238,8 @@ func (d *delivery) skipGroup(err error) {
 	if !d.out.target.fixed() && len(except(d.route, d.skipped)) > 0 {
 		return
 	}
-	if d.skipped = nil; failingOver(err) && !errors.Is(err, protocol.ErrNotEnoughReplicas) {
+	d.skipped = nil
+	if failingOver(err) && !errors.Is(err, protocol.ErrNotEnoughReplicas) {
 		d.allowForElection()
 	}
 	d.pauseUnless(d.masterChanged())

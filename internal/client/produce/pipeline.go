@@ -155,8 +155,11 @@ func (pl *pipeline) serve(l *lane) {
 	if last := b.outcomes[len(b.outcomes)-1]; last.res != nil {
 		l.progress, l.failure, l.diverted = time.Now(), nil, last.res.Queue.BrokerName != l.id.queue.BrokerName
 		pl.backlogOf(last.res.Queue.BrokerName).progress = l.progress
-	} else if l.failure, l.diverted = last.err, true; sharedsend.Refused(last.err) {
-		l.progress = time.Now()
+	} else {
+		l.failure, l.diverted = last.err, true
+		if sharedsend.Refused(last.err) {
+			l.progress = time.Now()
+		}
 	}
 	finished = b.finish()
 	pl.unwatch(finished)
@@ -256,7 +259,8 @@ func (pl *pipeline) reroute(l *lane, route *client.Route, now time.Time) {
 // would otherwise keep.
 func (pl *pipeline) pass(s *asyncSend) {
 	s.unassign()
-	if s.out, s.batch = nil, nil; cap(s.item) > maxPooledItem {
+	s.out, s.batch = nil, nil
+	if cap(s.item) > maxPooledItem {
 		s.item = nil
 	}
 	if s.stream.key != "" && pl.streams[s.stream].last == s {

@@ -185,7 +185,8 @@ func (p *Producer) prepareBatch(ms []*message.Message, buf *[]byte) (*outgoing, 
 		props := m.AppendProperties(scratch[:0], out.msgIDs[i])
 		body = message.AppendBatch(body, m.Flag, m.Body, props)
 	}
-	if *buf = body; len(body) > p.cfg.MaxMessageSize {
+	*buf = body
+	if len(body) > p.cfg.MaxMessageSize {
 		return nil, fmt.Errorf("%w: the batch has %d bytes, at most %d are allowed (ProducerConfig.MaxMessageSize)",
 			protocol.ErrMessageTooLarge, len(body), p.cfg.MaxMessageSize)
 	}

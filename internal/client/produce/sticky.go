@@ -65,7 +65,8 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 	}
 	b.last, b.messages, b.bytes = later(b.last, now), b.messages+1, b.bytes+int64(size)
 	if now.Sub(b.period) >= runTime {
-		if b.period, b.pace, b.counted = now, b.counted, 0; b.pace < 2 {
+		b.period, b.pace, b.counted = now, b.counted, 0
+		if b.pace < 2 {
 			b.left = 0
 		}
 	}

@@ -55,7 +55,8 @@ func (pl *pipeline) abandon(w *watch) {
 		delete(pl.watches, w.done)
 	}
 	for _, s := range w.sends {
-		switch s.watch = nil; {
+		s.watch = nil
+		switch {
 		case s.batch == nil:
 			s.item, s.out = nil, nil
 			s.err = pl.p.unsentError(s.ctx, nil)

@@ -202,7 +202,8 @@ func (t *Table) applyLocked(q *reader, msgs []*message.Ext, resp *protocol.PullM
 	}
 	for _, m := range msgs {
 		key, value, deleted := decodeChange(m)
-		if q.anchorOffset, q.anchorID = m.QueueOffset, m.MsgID; m.StoreSize > maxAnchor {
+		q.anchorOffset, q.anchorID = m.QueueOffset, m.MsgID
+		if m.StoreSize > maxAnchor {
 			q.anchorID = ""
 		}
 		var r *record

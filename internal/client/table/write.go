@@ -41,7 +41,8 @@ func (t *Table) encodeChange(key string, value []byte, deleted bool) (*message.M
 
 // decodeChange reverses encodeChange. An empty body is RocketMQ's form of a tombstone.
 func decodeChange(m *message.Ext) (key string, value []byte, deleted bool) {
-	if value = m.Body; m.Properties[propEmptyValue] != "" {
+	value = m.Body
+	if m.Properties[propEmptyValue] != "" {
 		value = []byte{}
 	}
 	return m.Property(message.PropKeys), value, m.Tombstone || len(m.Body) == 0

@@ -138,7 +138,8 @@ func (w *Writer) Copy(ctx context.Context, stream io.Reader, progress func(done,
 			if _, err = io.ReadFull(r, part); err == nil {
 				_, err = f.Write(part)
 			}
-			if done, err = done+int64(len(part)), cmp.Or(ctx.Err(), err); err == nil && progress != nil {
+			done, err = done+int64(len(part)), cmp.Or(ctx.Err(), err)
+			if err == nil && progress != nil {
 				progress(done, total)
 			}
 		}

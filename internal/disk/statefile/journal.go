@@ -72,7 +72,8 @@ func (j *Journaled) Load() (data []byte, changes [][]byte, found bool, err error
 		}
 		j.exists = true
 		c := decodeJournal(raw)
-		if copies = append(copies, c); c.corrupt() {
+		copies = append(copies, c)
+		if c.corrupt() {
 			j.corruptCopies = append(j.corruptCopies, path)
 		}
 	}
@@ -139,7 +140,8 @@ func (j *Journaled) rewriteLocked(data []byte) error {
 	if err := j.file.run(steps); err != nil {
 		return err
 	}
-	if j.size, j.appended = len(data), 0; j.size >= j.MinSize {
+	j.size, j.appended = len(data), 0
+	if j.size >= j.MinSize {
 		j.base = baseOf(data)
 	}
 	return nil

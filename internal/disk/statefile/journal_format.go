@@ -33,7 +33,8 @@ func decodeJournal(raw []byte) (c journalCopy) {
 	for line := range bytes.Lines(raw) {
 		line, complete := bytes.CutSuffix(line, []byte{'\n'})
 		if complete && len(line) >= prefixSize && string(line[:prefixSize]) == fmt.Sprintf(recordPrefix, checksum(line[prefixSize:])) {
-			if c.valid++; len(c.records) == c.lines {
+			c.valid++
+			if len(c.records) == c.lines {
 				c.records = append(c.records, line[prefixSize:])
 			}
 		}

@@ -106,7 +106,8 @@ func TestADiskThatFillsAtAnyStepLosesNoCommittedChange(t *testing.T) {
 		disk := &hookedDisk{}
 		g := newGrowing(t, minJournaled, disk)
 		disk.hook = func() error {
-			if room--; room < 0 {
+			room--
+			if room < 0 {
 				return syscall.ENOSPC
 			}
 			return nil
@@ -282,7 +283,8 @@ func TestPowerLossAtAnyStepLeavesExactlyWhatWasCommitted(t *testing.T) {
 		hooks, left := &hookedDisk{}, step
 		disk := vfs.Volatile().On(hooks).Tracked()
 		hooks.hook = func() error {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				disk.Tracker.BeginPowerOff()
 			}
 			return nil

@@ -75,7 +75,8 @@ func New(path string, nosync bool) *File {
 func (f *File) On(disk *vfs.FS) {
 	f.turn.Lock()
 	defer f.turn.Unlock()
-	if f.disk = vfs.Durable(); disk != nil {
+	f.disk = vfs.Durable()
+	if disk != nil {
 		f.disk = *disk
 	}
 	if f.nosync {

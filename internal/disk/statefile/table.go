@@ -218,7 +218,8 @@ func (t *Table[V]) saveLocked(tx *Tx[V], revision int64) (err error) {
 	}
 	t.mu.Unlock()
 	err = t.file.Commit(func() []byte { return t.cfg.Format.encodeChange(tx.version, revision, edits) }, func() []byte { return t.encodeFile(tx, revision) })
-	if t.mu.Lock(); err != nil {
+	t.mu.Lock()
+	if err != nil {
 		maps.Copy(t.unsaved, unsaved)
 		t.dirty = t.dirty || dirty
 	}
@@ -236,7 +237,8 @@ func (t *Table[V]) entry(name string) *entry[V] {
 // it is repeated on the values of a running Update.
 func (t *Table[V]) editLocked(now time.Time, edit func(*Tx[V])) Diff[V] {
 	tx := t.beginLocked()
-	if edit(tx); tx.Changed() && !tx.versionSet {
+	edit(tx)
+	if tx.Changed() && !tx.versionSet {
 		tx.NextVersion(now)
 	}
 	if tx.version == t.version && !tx.Changed() {
@@ -245,7 +247,8 @@ func (t *Table[V]) editLocked(now time.Time, edit func(*Tx[V])) Diff[V] {
 	for name := range tx.edits {
 		t.unsaved[name] = struct{}{}
 	}
-	if t.dirty = true; t.overlapping != nil {
+	t.dirty = true
+	if t.overlapping != nil {
 		t.overlapping = append(t.overlapping, edit)
 	}
 	return t.publishLocked(tx, tx.version.Counter)

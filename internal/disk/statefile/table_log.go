@@ -182,7 +182,8 @@ func (t *Table[V]) Apply(now time.Time, revision int64, values []V, deleted []st
 	t.revision, t.dirty = revision, true
 	return t.editLocked(now, func(tx *Tx[V]) {
 		tx.Put(values...)
-		if tx.Delete(slices.DeleteFunc(slices.Clone(deleted), t.permanent)...); amend != nil {
+		tx.Delete(slices.DeleteFunc(slices.Clone(deleted), t.permanent)...)
+		if amend != nil {
 			amend(tx)
 		}
 	}), nil

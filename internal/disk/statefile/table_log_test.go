@@ -67,7 +67,8 @@ func TestRandomCopiesAndAReplayGiveTheMastersTable(t *testing.T) {
 			case 1, 2:
 				_, err := master.Update(time.Time{}, func(tx *Tx[setting]) error {
 					s, _ := tx.Get(name)
-					if tx.Put(setting{name, step, s.Raised}); op == 2 {
+					tx.Put(setting{name, step, s.Raised})
+					if op == 2 {
 						amend()
 						flush()
 					}

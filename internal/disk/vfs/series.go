@@ -112,7 +112,8 @@ func (s *Series) Sync() error {
 	}
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	if s.SyncErr = err; err != nil {
+	s.SyncErr = err
+	if err != nil {
 		return err
 	}
 	return s.closeFullLocked()

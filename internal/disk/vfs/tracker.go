@@ -149,7 +149,8 @@ func (t *Tracker) forgetLocked(path string) {
 	dir, name := filepath.Split(path)
 	dir = filepath.Clean(dir)
 	if names := t.names[dir]; names != nil {
-		if delete(names, name); len(names) == 0 {
+		delete(names, name)
+		if len(names) == 0 {
 			delete(t.names, dir)
 		}
 	}

@@ -170,7 +170,8 @@ func (r *run) holds(b Broker, s *node.Session, k *mark, group string, reader Rea
 	if !held && !v.passed && (k.kind.has(duplicate|lostResponse) || k.kind == slowQueue && r.overtakenLocked(k.message)) {
 		k.message.reached |= k.kind
 	}
-	if v.passed = v.passed || !held; held {
+	v.passed = v.passed || !held
+	if held {
 		r.heldUntil[group] = now.Add(2 * Poll)
 	}
 	return held

@@ -90,7 +90,8 @@ func (r *run) noteQuery(group, member string) *reassignment {
 	if a == nil {
 		return nil
 	}
-	if delete(a.pending, member); !a.begun || a.returned {
+	delete(a.pending, member)
+	if !a.begun || a.returned {
 		return nil
 	}
 	return a

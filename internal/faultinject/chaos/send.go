@@ -237,7 +237,8 @@ func (t *topic) add(spec Spec, q *protocol.SendMessageRequest, it item) *tracked
 		m.faults &^= sendFailure
 	case !q.Batch && strings.EqualFold(property(message.PropTransactionPrepared), "true"):
 		// An unknown outcome would stay open until a check, and only SystemBusy is a certain one.
-		if m.faults &^= sendFailure &^ busy; !spec.named {
+		m.faults &^= sendFailure &^ busy
+		if !spec.named {
 			m.faults &^= busy
 		}
 		if !t.checked && property(message.PropCheckImmunityTime) == "" {

@@ -224,7 +224,8 @@ func (c *Conn) SetDeadline(t time.Time) error {
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.readBy = t; !c.queuedIn.Load() {
+	c.readBy = t
+	if !c.queuedIn.Load() {
 		return c.Conn.SetReadDeadline(t)
 	}
 	c.interruptLocked()

@@ -106,7 +106,8 @@ func (r *Rules) Track(name string) {
 // not return them again.
 func (r *Rules) Unmatched(forget bool) (targets []string) {
 	r.net.Update(func(func(string) string) {
-		if targets = r.targets.Unmatched(); forget {
+		targets = r.targets.Unmatched()
+		if forget {
 			r.targets.ForgetUnmatched()
 		}
 	})

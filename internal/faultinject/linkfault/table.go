@@ -102,7 +102,8 @@ func (t *Table) Dial(ctx context.Context, caller *Caller, addr string, dial func
 			t.dialled[r] = caller
 		}
 	}
-	if t.dialling--; t.dialling == 0 {
+	t.dialling--
+	if t.dialling == 0 {
 		for _, c := range t.unnamed {
 			t.nameLocked(c, "")
 		}

@@ -125,7 +125,8 @@ func (s State) compare(other State) int {
 
 // Set returns what to merge to give an entry a state, or nil if it has that.
 func (l List) Set(key string, s State) List {
-	if s.Version = l[key].Version; s.compare(l[key].State) == 0 {
+	s.Version = l[key].Version
+	if s.compare(l[key].State) == 0 {
 		return nil
 	}
 	s.Version++

@@ -34,7 +34,8 @@ func Marked(a protocol.Attributes, unread string) protocol.Attributes {
 		return a
 	}
 	all := a.Map()
-	if all[AttrProvisional] = unread; unread == "" {
+	all[AttrProvisional] = unread
+	if unread == "" {
 		delete(all, AttrProvisional)
 	}
 	return protocol.AttributesOf(all)

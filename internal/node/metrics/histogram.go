@@ -73,7 +73,8 @@ func (d Distribution) AtMost(limit time.Duration) (n int64) {
 func (d Distribution) Quantile(q float64) time.Duration {
 	rank := max(int64(math.Ceil(q*float64(d.Count))), 1)
 	for i, bound := range d.Bounds {
-		if rank -= d.Counts[i]; rank <= 0 {
+		rank -= d.Counts[i]
+		if rank <= 0 {
 			return min(bound, d.Max)
 		}
 	}

@@ -96,7 +96,8 @@ func (s *Series[V]) DeleteFunc(gone func(Key) bool) {
 
 func (s *Series[V]) deleteLocked(k Key) {
 	delete(s.values, k)
-	if delete(s.groups[k.Topic], k.Group); len(s.groups[k.Topic]) == 0 {
+	delete(s.groups[k.Topic], k.Group)
+	if len(s.groups[k.Topic]) == 0 {
 		delete(s.groups, k.Topic)
 	}
 }

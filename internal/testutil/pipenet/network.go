@@ -47,7 +47,8 @@ func (n *Network) Listen(_ context.Context, addr string) (net.Listener, error) {
 }
 
 func (n *Network) portLocked() uint16 {
-	if n.port++; n.port == 0 {
+	n.port++
+	if n.port == 0 {
 		n.port = firstPort
 	}
 	return n.port
@@ -146,7 +147,8 @@ func (c *conn) Read(b []byte) (int, error) {
 func (c *conn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	if err == io.ErrClosedPipe {
-		if err = syscall.EPIPE; c.closed.Load() {
+		err = syscall.EPIPE
+		if c.closed.Load() {
 			err = net.ErrClosed
 		}
 	}
@@ -173,7 +175,8 @@ func (c *conn) SetWriteDeadline(t time.Time) error { return c.limited(c.Conn.Set
 // limited is the error of setting a deadline. A closed peer is left for the next Read or Write to report.
 func (c *conn) limited(err error) error {
 	if err == io.ErrClosedPipe {
-		if err = nil; c.closed.Load() {
+		err = nil
+		if c.closed.Load() {
 			err = net.ErrClosed
 		}
 	}

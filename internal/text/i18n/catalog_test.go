@@ -138,7 +138,8 @@ func TestEveryTextHasItsTranslation(t *testing.T) {
 		require.NoError(t, err)
 		for _, text := range slices.Compact(slices.Sorted(slices.Values(texts))) {
 			chinese, ok := catalog[text]
-			if delete(catalog, text); !ok {
+			delete(catalog, text)
+			if !ok {
 				t.Errorf("%s lacks %q", path, text)
 				continue
 			}

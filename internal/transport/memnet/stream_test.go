@@ -115,7 +115,8 @@ func TestStreamsObeyTheRules(t *testing.T) {
 					got := "ok"
 					if err != nil {
 						require.ErrorIs(t, err, protocol.ErrUnreachable)
-						if got = "refused"; errors.Is(err, context.DeadlineExceeded) {
+						got = "refused"
+						if errors.Is(err, context.DeadlineExceeded) {
 							got = "timeout"
 						}
 					} else {
@@ -266,7 +267,8 @@ func TestStreamsLoseNothing(t *testing.T) {
 			for {
 				b := make([]byte, 1+r.IntN(50_000))
 				n, err := w.master.Read(b)
-				if got = append(got, b[:n]...); err != nil {
+				got = append(got, b[:n]...)
+				if err != nil {
 					assert.Equal(t, io.EOF, err)
 					done <- got
 					return

@@ -181,7 +181,8 @@ func describe(ctx context.Context, masters []*broker.Broker, group string) strin
 		for _, b := range masters {
 			others = append(others, b.OnlineGroups()...)
 		}
-		if slices.Sort(others); len(others) > 0 {
+		slices.Sort(others)
+		if len(others) > 0 {
 			fmt.Fprintf(&text, "; other groups are online: %s", strings.Join(slices.Compact(others), ", "))
 		}
 	}
@@ -193,7 +194,8 @@ func describe(ctx context.Context, masters []*broker.Broker, group string) strin
 	queues, lagging := groupProgress(ctx, masters, group), 0
 	for _, q := range slices.SortedFunc(maps.Keys(queues), message.Queue.Compare) {
 		if p := queues[q]; p.done < p.end {
-			if lagging++; lagging <= maxQueues {
+			lagging++
+			if lagging <= maxQueues {
 				fmt.Fprintf(&text, "\n  queue %v: lag %d of %d messages", q, p.end-p.done, p.end)
 				if p.inFlight > 0 {
 					fmt.Fprintf(&text, ", %d popped and not acknowledged", p.inFlight)

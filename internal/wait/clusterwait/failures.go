@@ -79,7 +79,8 @@ func (o observer) Handle(ctx context.Context, r slog.Record) error {
 func (o observer) note(r slog.Record) {
 	attrs, attempt := make(map[string]string), 0
 	r.Attrs(func(a slog.Attr) bool {
-		if attrs[a.Key] = a.Value.String(); (a.Key == "attempt" || a.Key == "failures") && a.Value.Kind() == slog.KindInt64 {
+		attrs[a.Key] = a.Value.String()
+		if (a.Key == "attempt" || a.Key == "failures") && a.Value.Kind() == slog.KindInt64 {
 			attempt = int(a.Value.Int64())
 		}
 		return true

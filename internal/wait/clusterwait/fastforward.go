@@ -76,7 +76,8 @@ func (f *forward) run(ctx context.Context) error {
 			}
 			f.clients.FastForward(step)
 		}
-		if f.end = f.end.Add(-step); last {
+		f.end = f.end.Add(-step)
+		if last {
 			_, err := f.awaitDeliveries(ctx)
 			return err
 		}

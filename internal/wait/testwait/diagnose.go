@@ -41,7 +41,8 @@ func typosOf(name string, known []string) []string {
 // words, such as order-paid and order-unpaid, or tx-log and rx-log.
 func isTypo(a, b string) bool {
 	plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "-")) }
-	if a, b = plain(a), plain(b); len(a) < len(b) {
+	a, b = plain(a), plain(b)
+	if len(a) < len(b) {
 		a, b = b, a
 	}
 	i := 0

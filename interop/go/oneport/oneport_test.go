@@ -70,7 +70,8 @@ func TestOnePort(t *testing.T) {
 			}))
 		require.NoError(t, err)
 		require.NoError(t, c.Subscribe("T", consumer.MessageSelector{}, func(ctx context.Context, ms ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
-			if seen.Store(string(ms[0].Body), true); string(ms[0].Body) != "ping" {
+			seen.Store(string(ms[0].Body), true)
+			if string(ms[0].Body) != "ping" {
 				return consumer.ConsumeSuccess, nil
 			}
 			reply, err := consumer.CreateReplyMessage(ms[0], nil) // it ignores a body

@@ -148,7 +148,8 @@ func listenCases() []transportCase {
 				var closed atomic.Bool
 				var served atomic.Int64
 				w.serve = func(context.Context, *stubSession, string, any) (any, error) {
-					if served.Add(1); closed.Load() {
+					served.Add(1)
+					if closed.Load() {
 						t.Error("a request is served after Close")
 					}
 					return nil, nil

@@ -68,7 +68,8 @@ func (n stubNameServer) Connect(p protocol.Session) protocol.NameServerConn {
 func (s *stubSession) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closes++; s.closes == 1 {
+	s.closes++
+	if s.closes == 1 {
 		close(s.closed)
 	}
 	return nil

@@ -271,7 +271,8 @@ func (c *Log) Sync() error {
 			}
 			f.dirListed = true
 		}
-		if c.Faults.Delay(); c.PoweredOff.Load() {
+		c.Faults.Delay()
+		if c.PoweredOff.Load() {
 			return vfs.ErrClosed
 		}
 		// An owner that arrives after this check finds the records.

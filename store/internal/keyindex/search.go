@@ -70,7 +70,8 @@ func (x *Index) SearchUntil(stop func() error, q Query, yield func(position int6
 			return err
 		}
 		err = r.find(fd, q.Hash, b, func(e Entry) bool { return visit(r.Span, e) })
-		if x.Handles.Release(fd); err != nil || !more {
+		x.Handles.Release(fd)
+		if err != nil || !more {
 			return err
 		}
 	}

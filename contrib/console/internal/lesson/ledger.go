@@ -112,7 +112,8 @@ func (l *ledger) tally(s span) tally {
 		case e.broker != "":
 			t.Waiting++
 		}
-		if t.took += e.took; e.took >= slowSend {
+		t.took += e.took
+		if e.took >= slowSend {
 			t.slow++
 		}
 	})

@@ -68,7 +68,8 @@ func (r *Run) newcomer(ctx context.Context) (i18n.Text, error) {
 	}
 	n := r.send(ctx, p)
 	t, err := r.results(ctx, span{n, n + 1})
-	if err = errors.Join(err, p.Close()); t.Failed > 0 {
+	err = errors.Join(err, p.Close())
+	if t.Failed > 0 {
 		return say("The send of a new producer failed."), err
 	}
 	return say("The send of a new producer succeeded."), err

@@ -144,7 +144,8 @@ func (t *team) change(ctx context.Context, leaving []string, joining ...string) 
 func (o owners) moved(to owners, member string) (all, others int) {
 	for q, was := range o {
 		if is := to[q]; is != "" && is != was {
-			if all++; was != member && is != member {
+			all++
+			if was != member && is != member {
 				others++
 			}
 		}

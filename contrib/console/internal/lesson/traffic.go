@@ -35,7 +35,8 @@ func (r *Run) send(ctx context.Context, p *pocketmq.Producer) int {
 	r.tasks.Go(func(context.Context) { // like a server with many callers; SendTimeout limits their number
 		res, err := p.Send(ctx, m)
 		r.ledger.update(n, func(e *entry) {
-			if e.took, e.failed = time.Since(began), err != nil; err == nil {
+			e.took, e.failed = time.Since(began), err != nil
+			if err == nil {
 				e.broker = res.Queue.BrokerName
 			}
 		})

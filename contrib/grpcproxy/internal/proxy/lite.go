@@ -119,7 +119,8 @@ func (s *Session) SyncLite(ctx context.Context, q protocol.SyncLiteRequest) erro
 	}
 	set.begin(&q, s.proxy.nextClaim())
 	reached, err := s.syncMasters(ctx, set, route, &q, needsAll)
-	if set.end(&q, reached, err == nil); err == nil {
+	set.end(&q, reached, err == nil)
+	if err == nil {
 		return nil
 	}
 	_ = node.Each(reached, func(broker string) error { return s.sendSet(ctx, set, broker) }) // the next pop repeats it
@@ -233,7 +234,8 @@ func (s *Session) popLite(ctx context.Context, broker, addr string, q *protocol.
 		if set.awaitJoin(ctx, 0) {
 			err = s.sendSet(ctx, set, broker)
 		}
-		if set.turn.Unlock(); err != nil {
+		set.turn.Unlock()
+		if err != nil {
 			return nil, err
 		}
 	}

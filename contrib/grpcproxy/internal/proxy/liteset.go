@@ -28,7 +28,8 @@ func (l *liteSet) begin(q *protocol.SyncLiteRequest, claim int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name := range q.Add {
-		if q.Add[name] = claim; q.Replace {
+		q.Add[name] = claim
+		if q.Replace {
 			q.Add[name] = l.claims[name]
 		}
 	}
@@ -41,7 +42,8 @@ func (l *liteSet) end(q *protocol.SyncLiteRequest, reached []string, apply bool)
 	defer l.mu.Unlock()
 	added := l.adding
 	l.adding = nil
-	if clear(l.current); !apply {
+	clear(l.current)
+	if !apply {
 		return
 	}
 	if q.Replace || q.Leave {

@@ -268,7 +268,8 @@ func callAny[R any](ctx context.Context, s *Session, by *client.Client, topic st
 	for _, addr := range append(masters, slaves...) {
 		call, cancel := context.WithTimeout(ctx, callTimeout/3)
 		resp, err = client.Call(call, by, addr, q)
-		if cancel(); !transient(err) {
+		cancel()
+		if !transient(err) {
 			return resp, err
 		}
 	}

@@ -105,7 +105,8 @@ func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery)
 	}
 	brokers, slice := []string{broker}, pollSlice
 	if r.lite {
-		if q.LiteClient, q.AttemptID = s.id.ClientID, r.AttemptID; r.OneIfFIFO {
+		q.LiteClient, q.AttemptID = s.id.ClientID, r.AttemptID
+		if r.OneIfFIFO {
 			q.MaxMessages = 1
 		}
 		if !push { // the SDKs' lite simple consumers name only the first broker group
@@ -114,7 +115,8 @@ func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery)
 			}
 		}
 	} else if q.Order {
-		if q.AttemptID = r.AttemptID; r.OneIfFIFO {
+		q.AttemptID = r.AttemptID
+		if r.OneIfFIFO {
 			q.MaxMessages = 1
 		}
 		// The SDKs work through a response in order, so a slow message would stop other queues.
@@ -123,7 +125,8 @@ func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery)
 		}
 	}
 	if r.Renew {
-		if q.Invisible = leaseTime; s.leases.count() >= maxLeases {
+		q.Invisible = leaseTime
+		if s.leases.count() >= maxLeases {
 			return busy("this client holds %d unacknowledged messages, which is the limit; acknowledge some first", maxLeases)
 		}
 		if role == Consumer { // it has the batch size from its settings
@@ -207,7 +210,8 @@ func (s *Session) popMore(ctx context.Context, broker string, q protocol.PopMess
 		for _, record := range last.Records {
 			bytes += len(record)
 		}
-		if all, q.MaxMessages = append(all, last), q.MaxMessages-len(last.Records); q.MaxMessages <= 0 || bytes >= maxJoinedBytes {
+		all, q.MaxMessages = append(all, last), q.MaxMessages-len(last.Records)
+		if q.MaxMessages <= 0 || bytes >= maxJoinedBytes {
 			break
 		}
 		if attempt != "" {
@@ -287,12 +291,14 @@ func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, all
 			m.Topic = origin
 		} else if resp.topic != r.Subscription.Topic {
 			name := m.Property(lite.Property)
-			if m.Topic = origin; !s.subscribes(r.Group, origin) || r.lite && name != "" && !s.readsLite(r.Group, r.Subscription.Topic, name) {
+			m.Topic = origin
+			if !s.subscribes(r.Group, origin) || r.lite && name != "" && !s.readsLite(r.Group, r.Subscription.Topic, name) {
 				foreign = append(foreign, ack)
 				continue
 			}
 		}
-		if acks = append(acks, ack); failed != nil {
+		acks = append(acks, ack)
+		if failed != nil {
 			continue
 		}
 		if r.Renew { // before the client can settle it

@@ -98,7 +98,8 @@ func (l *leases) missed(now time.Time) (missed []protocol.Ack) {
 	defer l.mu.Unlock()
 	oldest, live := now, make(map[*response]bool)
 	for _, held := range l.held {
-		if live[held.response] = true; !held.response.inDoubt() && held.since.Before(oldest) {
+		live[held.response] = true
+		if !held.response.inDoubt() && held.since.Before(oldest) {
 			oldest = held.since
 		}
 	}

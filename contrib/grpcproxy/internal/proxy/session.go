@@ -90,7 +90,8 @@ func (p *Proxy) newSession(id Identity, caller *access.Caller, account acl.Crede
 	s.from.Store(new(id.From))
 	s.types.maxAge, s.groups.maxAge = min(sweepInterval, p.cfg.RouteRefresh), min(sweepInterval, p.cfg.RouteRefresh)
 	s.retries.maxAge = min(time.Second, p.cfg.RouteRetry)
-	if cfg.Client.HeartbeatData, cfg.Client.Peer = s.heartbeat, (*peer)(s); !p.cfg.Policy.RefuseMistakes {
+	cfg.Client.HeartbeatData, cfg.Client.Peer = s.heartbeat, (*peer)(s)
+	if !p.cfg.Policy.RefuseMistakes {
 		cfg.DefaultTopicQueues = topicQueues
 	}
 	ctx := context.WithoutCancel(p.tasks.Context())
@@ -151,7 +152,8 @@ func (s *Session) Publish(ctx context.Context, topics ...string) error {
 		if known {
 			continue
 		}
-		if changed = true; full {
+		changed = true
+		if full {
 			return busy("a client may publish to %d topics; use several producers", maxNames)
 		}
 		_, _ = s.client.Probe(ctx, topic) // a send reports a missing route

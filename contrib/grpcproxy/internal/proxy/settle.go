@@ -115,7 +115,8 @@ func (s *Session) settle(ctx context.Context, d Settle, call func(handle) error)
 	}
 	text := d.Handle
 	if at := strings.LastIndexByte(text, ' '); strings.Count(text, " ") == 9 && lite.CheckName(text[at+1:]) == nil {
-		if text, h.Topic = text[:at], lite.Queue(d.Topic, text[at+1:]); d.LiteTopic != "" && h.Topic != lite.Queue(d.Topic, d.LiteTopic) {
+		text, h.Topic = text[:at], lite.Queue(d.Topic, text[at+1:])
+		if d.LiteTopic != "" && h.Topic != lite.Queue(d.Topic, d.LiteTopic) {
 			return fmt.Errorf("%w: the handle is not of lite topic %q; pass both as they were received", protocol.ErrInvalidReceipt, truncate.Name(d.LiteTopic))
 		}
 	}

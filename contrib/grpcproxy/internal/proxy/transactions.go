@@ -102,7 +102,8 @@ func (s *Session) End(ctx context.Context, topic, id string, state protocol.Tran
 		s.transactions.put(topic, id, at)
 	}
 	q.TableIndex, q.Position, q.FromCheck = at.index, at.position, at.checked
-	if _, err = produce.CallMaster(ctx, &s.producer, at.broker, q); !s.proxy.cfg.Policy.EndOnce {
+	_, err = produce.CallMaster(ctx, &s.producer, at.broker, q)
+	if !s.proxy.cfg.Policy.EndOnce {
 		return err
 	}
 	if errors.Is(err, &protocol.Error{Code: protocol.IllegalOperation}) { // if it is still open, the decision was late

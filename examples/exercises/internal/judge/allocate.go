@@ -142,13 +142,16 @@ func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []strin
 			if after[q] == before[q] {
 				continue
 			}
-			if moved++; after[q] != name && before[q] != name {
-				if needless++; needless <= 2 {
+			moved++
+			if after[q] != name && before[q] != name {
+				needless++
+				if needless <= 2 {
 					r.tell(subject, i18n.T("%s moves from %s to %s, although both have stayed.", queueName(q), before[q], after[q]))
 				}
 			}
 		}
-		if before = after; needless > waste {
+		before = after
+		if needless > waste {
 			waste = needless
 			r.explain(subject, i18n.T("At this change, %d queues moved, and %d of them between members that stayed. That happens when an owner depends on "+
 				"the number or the positions of the members, or on a hash that mixes badly, such as FNV.", moved, needless))
@@ -219,7 +222,8 @@ func (a *allocation) owners(subject string, shares map[string][]pocketmq.Message
 	}
 	owners := make(map[pocketmq.MessageQueue]string)
 	for _, q := range queues {
-		switch owners[q] = strings.Join(held[q], "+"); len(held[q]) {
+		owners[q] = strings.Join(held[q], "+")
+		switch len(held[q]) {
 		case 0:
 			a.fail(oneOwner, subject, i18n.T("No member reads %s, so its messages wait forever.", queueName(q)))
 		case 1:

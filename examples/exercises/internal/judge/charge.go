@@ -203,7 +203,8 @@ func (b *billing) start() {
 	})
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p.consumer = consumer; err != nil {
+	p.consumer = consumer
+	if err != nil {
 		b.err, b.processes = err, b.processes[:len(b.processes)-1]
 	}
 }

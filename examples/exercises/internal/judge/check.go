@@ -191,7 +191,8 @@ func playCheck(r *run, solution func(Orders, *pocketmq.MessageExt) (pocketmq.Tra
 		if err != nil || !r.sleep(time.Until(t.born)) {
 			return err
 		}
-		if err = t.begin(c, cfg); t.commits != never {
+		err = t.begin(c, cfg)
+		if t.commits != never {
 			defer time.AfterFunc(t.commits, func() { r.tell(t.order, i18n.T("The database commits %s.", t.order)) }).Stop()
 		}
 	}

@@ -77,7 +77,8 @@ func Run(t *testing.T, dir string, s Solutions, args []string, out io.Writer) in
 }
 
 func (c *command) parse(args []string) (err error) {
-	if c.lang = "en"; strings.HasPrefix(cmp.Or(os.Getenv("LC_ALL"), os.Getenv("LC_MESSAGES"), os.Getenv("LANG")), "zh") {
+	c.lang = "en"
+	if strings.HasPrefix(cmp.Or(os.Getenv("LC_ALL"), os.Getenv("LC_MESSAGES"), os.Getenv("LANG")), "zh") {
 		c.lang = "zh"
 	}
 	flags := flag.NewFlagSet("", flag.ContinueOnError) // usage describes the flags

@@ -65,7 +65,8 @@ func (d *delivery) step(call string) error {
 	if d.crashed || !d.sleep(10*time.Millisecond) {
 		runtime.Goexit()
 	}
-	if d.calls++; d.calls != d.fate.call {
+	d.calls++
+	if d.calls != d.fate.call {
 		return nil
 	}
 	switch d.fate.kind {

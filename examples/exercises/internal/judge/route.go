@@ -78,7 +78,8 @@ func playRoute(r *run, newRouter func() Router) (err error) {
 		for due, number := r.between(0, 10*time.Second), 1; due < routeEnd; number++ {
 			previous = &event{customer: customer, number: number, due: due, previous: previous}
 			s.events = append(s.events, previous)
-			if due += r.between(50*time.Millisecond, 500*time.Millisecond); number%5 == 0 {
+			due += r.between(50*time.Millisecond, 500*time.Millisecond)
+			if number%5 == 0 {
 				due += r.between(5*time.Second, 15*time.Second)
 			}
 		}
@@ -159,7 +160,8 @@ func (s *shopping) handle(_ context.Context, m *pocketmq.MessageExt) error {
 	}
 	e := s.events[i]
 	s.mu.Lock()
-	if e.began = s.clock.Now(); e.previous != nil && !e.previous.finished {
+	e.began = s.clock.Now()
+	if e.previous != nil && !e.previous.finished {
 		s.overtook(e)
 	}
 	s.mu.Unlock()

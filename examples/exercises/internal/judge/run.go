@@ -114,7 +114,8 @@ func play(t *testing.T, seed uint64, fixed int, scenario func(*run) error) (resu
 			r.ctx, r.stop = context.WithCancel(context.Background())
 			defer r.stop()
 			r.clock, r.log = walk.Clock{Begin: time.Now(), Speed: 1}, walk.NewLog()
-			if err = scenario(r); r.ctx.Err() != nil {
+			err = scenario(r)
+			if r.ctx.Err() != nil {
 				err = nil // a consequence of the finding
 			}
 			finished = true
@@ -127,7 +128,8 @@ func play(t *testing.T, seed uint64, fixed int, scenario func(*run) error) (resu
 			return r.outcome(), err
 		case <-time.After(tick):
 		}
-		if stuck++; r.calls.Load() == 0 || r.moves.Load() != moves {
+		stuck++
+		if r.calls.Load() == 0 || r.moves.Load() != moves {
 			moves, stuck = r.moves.Load(), 0
 		}
 	}

@@ -38,7 +38,8 @@ func (r *run) clientOf(name string) (*client, error) {
 		return cl, nil
 	}
 	cl := &client{id: r.unique(name), kind: kinds[name]}
-	if r.clients[name] = cl; cl.kind != pb.ClientType_CLIENT_TYPE_UNSPECIFIED {
+	r.clients[name] = cl
+	if cl.kind != pb.ClientType_CLIENT_TYPE_UNSPECIFIED {
 		if outcome := r.newCall(cl, nil).settings(); !strings.HasPrefix(outcome, "OK") {
 			return nil, fmt.Errorf("the settings of client %s: %s", name, outcome)
 		}

@@ -85,7 +85,8 @@ func (c *call) describeQueues(queues []*pb.MessageQueue) string {
 		if e := q.Broker.GetEndpoints(); !proto.Equal(e, c.server.Endpoint) {
 			text += " " + e.GetScheme().String()
 			for _, a := range e.GetAddresses() {
-				if text += " " + a.Host; a.Port != c.server.Endpoint.Addresses[0].Port {
+				text += " " + a.Host
+				if a.Port != c.server.Endpoint.Addresses[0].Port {
 					text += fmt.Sprint(":", a.Port)
 				}
 			}

@@ -86,7 +86,8 @@ func (sc *scenario) configs() (topics []protocol.TopicConfig, groups []protocol.
 	for name, value := range sc.options {
 		switch name {
 		case "type":
-			if topic.Attributes = protocol.AttributesOf(map[string]string{"+message.type": value}); value == "" {
+			topic.Attributes = protocol.AttributesOf(map[string]string{"+message.type": value})
+			if value == "" {
 				topic.Attributes = protocol.AttributesOf(nil)
 			}
 		case "lite":

@@ -217,7 +217,8 @@ func (c *call) drain() string {
 			id := m.SystemProperties.MessageId
 			ack.Entries = append(ack.Entries, &pb.AckMessageEntry{MessageId: id, ReceiptHandle: m.SystemProperties.GetReceiptHandle(), LiteTopic: c.liteTopicOf(id)})
 		}
-		if all, status = append(all, messages...), unary(c, c.stub.AckMessage, ack, nil); status != "OK" {
+		all, status = append(all, messages...), unary(c, c.stub.AckMessage, ack, nil)
+		if status != "OK" {
 			return "ack " + status + c.describeAll(all)
 		}
 	}

@@ -54,7 +54,8 @@ func Run(ctx context.Context, server Server, match *regexp.Regexp) (differential
 	results := make([][]string, len(all))
 	for _, alone := range []bool{true, false} {
 		var g errgroup.Group
-		if g.SetLimit(server.Concurrency); alone {
+		g.SetLimit(server.Concurrency)
+		if alone {
 			g.SetLimit(1)
 		}
 		for i, s := range all {
