@@ -70,7 +70,7 @@ func model(cfg Config, tracker *Tracker, brokers []string, last string, now time
 
 // For any table, route and counter, the choice is from the best step that has a queue. The last
 // broker is chosen again only if no other is reachable, and the route is unchanged.
-func TestFT01_FT02_SelectionIsThatOfTheThreeSteps(t *testing.T) {
+func TestSelectionIsThatOfTheThreeSteps(t *testing.T) {
 	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	starts := []int32{math.MaxInt32, math.MinInt32, -1, 0}
@@ -103,7 +103,7 @@ func TestFT01_FT02_SelectionIsThatOfTheThreeSteps(t *testing.T) {
 	}
 }
 
-func TestFT02_SelectionNeverChangesTheRouteAndSpreadsAfterRecovery(t *testing.T) {
+func TestSelectionNeverChangesTheRouteAndSpreadsAfterRecovery(t *testing.T) {
 	tracker, next := NewTracker(V5()), NewCounter(math.MaxInt32-200)
 	queues := queuesOf(2, "a", "b")
 	given := slices.Clone(queues)

@@ -39,7 +39,7 @@ func controlled(set ...Member) InSyncConfig {
 	}
 }
 
-func TestHA01_ImpossibleAcksAreRefusedAndChangeNothing(t *testing.T) {
+func TestImpossibleAcksAreRefusedAndChangeNothing(t *testing.T) {
 	s := NewInSync(start, controlled())
 	write(s, start, 20)
 	conn := connect(t, s, start, 2, 10)

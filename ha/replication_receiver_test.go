@@ -20,7 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
-func TestHA06_SlaveWritesOnlyWholeRecordsUnderLinkFaults(t *testing.T) {
+func TestSlaveWritesOnlyWholeRecordsUnderLinkFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		n.set(func(n *testNet) { n.piece, n.delay = 1<<10, 20*time.Millisecond })
@@ -53,7 +53,7 @@ func requirePrefix(t testing.TB, want, got *memLog) {
 	}
 }
 
-func TestHA02_SlaveTooFarBehindRestartsItsLog(t *testing.T) {
+func TestSlaveTooFarBehindRestartsItsLog(t *testing.T) {
 	build := func(t *testing.T, n *testNet, change func(*ReceiverConfig)) (*testMaster, *testSlave) {
 		l := newMemLog()
 		m := startMaster(t, l, n, 0, nil)
@@ -124,7 +124,7 @@ func TestHA02_SlaveTooFarBehindRestartsItsLog(t *testing.T) {
 	})
 }
 
-func TestHA02_SlaveAheadOfItsMasterIsTruncated(t *testing.T) {
+func TestSlaveAheadOfItsMasterIsTruncated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		master, slave := newMemLog(), newMemLog()

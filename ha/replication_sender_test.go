@@ -65,7 +65,7 @@ func (p *rawPeer) follow(h *slaveHello, epoch int64) {
 	p.read(kindData)
 }
 
-func TestHA01_FalseAcksAreNotCounted(t *testing.T) {
+func TestFalseAcksAreNotCounted(t *testing.T) {
 	for name, lie := range map[string]func(end int64) []ackBody{
 		"beyond the end":       func(end int64) []ackBody { return []ackBody{{end + 1<<20, 3}} },
 		"one beyond the end":   func(end int64) []ackBody { return []ackBody{{end + 1, 3}} },
@@ -107,7 +107,7 @@ func TestHA01_FalseAcksAreNotCounted(t *testing.T) {
 	}
 }
 
-func TestHA01_FirstAckMustMatchAgreedEnd(t *testing.T) {
+func TestFirstAckMustMatchAgreedEnd(t *testing.T) {
 	for _, first := range []int64{-1, 1, 10, math.MaxInt64} {
 		bubble(t, "", func(t *testing.T) {
 			n := newTestNet(t)
@@ -123,7 +123,7 @@ func TestHA01_FirstAckMustMatchAgreedEnd(t *testing.T) {
 	}
 }
 
-func TestHA01_PartialHelloTimesOut(t *testing.T) {
+func TestPartialHelloTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 3, nil)

@@ -63,10 +63,9 @@ func (s *sim) isolate(n *simNode) {
 	}
 }
 
-// Rows of the table in docs/internals/failover-safety.md: FO01 is its row 1, and so on. FO10 needs whole
-// brokers, and is among the cluster tests. Each test cites the rule that makes it safe.
+// Each scenario cites the rule in docs/internals/failover-safety.md that makes it safe.
 
-func TestFO01_SlaveAcksThenLosesPowerAndIsNotElected(t *testing.T) { // rule 4
+func TestSlaveAcksThenLosesPowerAndIsNotElected(t *testing.T) { // rule 4
 	s := script(t, 3, false, guardNone)
 	require.Equal(t, 5, s.sends(s.nodes[0], 5))
 	require.Equal(t, int64(5), s.nodes[1].disk.end())
@@ -84,7 +83,7 @@ func TestFO01_SlaveAcksThenLosesPowerAndIsNotElected(t *testing.T) { // rule 4
 	assert.NoError(t, s.violated)
 }
 
-func TestFO02_MasterThatLosesPowerAndRestartsEndsItsTerm(t *testing.T) { // rule 4
+func TestMasterThatLosesPowerAndRestartsEndsItsTerm(t *testing.T) { // rule 4
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 5, s.sends(s.nodes[0], 5))
 	s.nodes[0].slow = int64(time.Hour)
@@ -104,7 +103,7 @@ func TestFO02_MasterThatLosesPowerAndRestartsEndsItsTerm(t *testing.T) { // rule
 	assert.Equal(t, m.disk.log, s.nodes[0].disk.log)
 }
 
-func TestFO03_StoredChangeCountsWithoutResponse(t *testing.T) { // rule 1
+func TestStoredChangeCountsWithoutResponse(t *testing.T) { // rule 1
 	s := script(t, 3, true, guardNone)
 	s.kill(s.nodes[2])
 	require.True(t, s.until(20*time.Second, func() bool { return s.inSync(2) }))
@@ -131,7 +130,7 @@ func TestFO03_StoredChangeCountsWithoutResponse(t *testing.T) { // rule 1
 	assert.Nil(t, s.master(), "replica 2 has left the set")
 }
 
-func TestFO04_JoinerHasAppendsAcknowledgedDuringJoin(t *testing.T) { // rule 1
+func TestJoinerHasAppendsAcknowledgedDuringJoin(t *testing.T) { // rule 1
 	for delay := range 40 {
 		s := script(t, 3, true, guardNone)
 		s.kill(s.nodes[2])
@@ -149,7 +148,7 @@ func TestFO04_JoinerHasAppendsAcknowledgedDuringJoin(t *testing.T) { // rule 1
 	}
 }
 
-func TestFO05_SlaveWithTwoConnectionsIsOne(t *testing.T) { // rule 2
+func TestSlaveWithTwoConnectionsIsOne(t *testing.T) { // rule 2
 	s := script(t, 3, true, guardNone)
 	s.isolate(s.nodes[2])
 	m := s.nodes[0]
@@ -165,7 +164,7 @@ func TestFO05_SlaveWithTwoConnectionsIsOne(t *testing.T) { // rule 2
 	assert.Zero(t, s.oks, "replica 2 has not acknowledged")
 }
 
-func TestFO06_SetThatShrinksDuringWaitIsTooSmallToAcknowledge(t *testing.T) { // rule 2
+func TestSetThatShrinksDuringWaitIsTooSmallToAcknowledge(t *testing.T) { // rule 2
 	s := script(t, 2, false, guardNone)
 	s.isolate(s.nodes[1])
 	require.NotNil(t, s.write(s.nodes[0], true), "two are in sync when it is appended")
@@ -179,7 +178,7 @@ func TestFO06_SetThatShrinksDuringWaitIsTooSmallToAcknowledge(t *testing.T) { //
 	assert.Zero(t, s.oks)
 }
 
-func TestFO07_MasterThatPausesBeforeAcknowledgingIsSafe(t *testing.T) { // rule 5
+func TestMasterThatPausesBeforeAcknowledgingIsSafe(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	s.write(old, true)
@@ -196,7 +195,7 @@ func TestFO07_MasterThatPausesBeforeAcknowledgingIsSafe(t *testing.T) { // rule 
 	assert.Equal(t, RoleSlave, role)
 }
 
-func TestFO08_DelayedFrameOfTheOldMasterIsRefused(t *testing.T) { // rule 3
+func TestDelayedFrameOfTheOldMasterIsRefused(t *testing.T) { // rule 3
 	s := script(t, 3, true, guardNone)
 	old, slave := s.nodes[0], s.nodes[1]
 	require.Equal(t, 3, s.sends(old, 3))
@@ -213,7 +212,7 @@ func TestFO08_DelayedFrameOfTheOldMasterIsRefused(t *testing.T) { // rule 3
 	assert.Equal(t, 2, s.sends(m, 2))
 }
 
-func TestFO09_OldMasterReturnsWithAnExtraTail(t *testing.T) { // rule 6
+func TestOldMasterReturnsWithAnExtraTail(t *testing.T) { // rule 6
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	require.Equal(t, 3, s.sends(old, 3))
@@ -231,7 +230,7 @@ func TestFO09_OldMasterReturnsWithAnExtraTail(t *testing.T) { // rule 6
 	assert.Equal(t, m.disk.epochs[len(m.disk.epochs)-1], old.disk.epochs[len(old.disk.epochs)-1])
 }
 
-func TestFO11_ElectedNodeThatDiesBeforeConfirmingIsReplaced(t *testing.T) { // rule 3
+func TestElectedNodeThatDiesBeforeConfirmingIsReplaced(t *testing.T) { // rule 3
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.kill(s.nodes[0])
@@ -244,7 +243,7 @@ func TestFO11_ElectedNodeThatDiesBeforeConfirmingIsReplaced(t *testing.T) { // r
 	assert.Equal(t, int64(3), m.epoch, "under a further epoch")
 }
 
-func TestFO12_ControllerThatRestartsInsideALeaseWaits(t *testing.T) { // rule 5
+func TestControllerThatRestartsInsideALeaseWaits(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	s.runFor(10 * time.Second)

@@ -59,7 +59,7 @@ func checkShares(t *testing.T, queues []message.Queue, members []string) {
 	require.True(t, slices.IsSortedFunc(sizes, func(a, b int) int { return b - a }), "the first ones get more: %v", sizes)
 }
 
-func TestRB01_EveryPairOfQueuesAndMembersIsSharedWhole(t *testing.T) {
+func TestEveryPairOfQueuesAndMembersIsSharedWhole(t *testing.T) {
 	for q := 1; q <= 20; q++ {
 		for c := 1; c <= 20; c++ {
 			checkShares(t, queuesOf(q, "broker-a"), membersOf(c))
@@ -70,14 +70,14 @@ func TestRB01_EveryPairOfQueuesAndMembersIsSharedWhole(t *testing.T) {
 	}
 }
 
-func TestRB01_EightQueuesOfTwoBrokersAmongThree(t *testing.T) {
+func TestEightQueuesOfTwoBrokersAmongThree(t *testing.T) {
 	queues, members := queuesOf(4, "broker-a", "broker-b"), membersOf(3)
 	assert.Equal(t, queues[0:3], allocate(t, members[0], queues, members))
 	assert.Equal(t, queues[3:6], allocate(t, members[1], queues, members))
 	assert.Equal(t, queues[6:8], allocate(t, members[2], queues, members))
 }
 
-func TestRB01_QueueTenComesAfterQueueTwo(t *testing.T) {
+func TestQueueTenComesAfterQueueTwo(t *testing.T) {
 	queues, members := queuesOf(11, "broker-a"), []string{"c1", "c2"}
 	var ids []int
 	for _, q := range allocate(t, "c1", queues, members) {
@@ -87,7 +87,7 @@ func TestRB01_QueueTenComesAfterQueueTwo(t *testing.T) {
 	checkShares(t, queues, members)
 }
 
-func TestRB01_SharesFitTogetherInAnyOrderAndArgumentsStay(t *testing.T) {
+func TestSharesFitTogetherInAnyOrderAndArgumentsStay(t *testing.T) {
 	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {

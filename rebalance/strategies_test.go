@@ -102,7 +102,7 @@ func checkPromise(t *testing.T, p promise, queues []message.Queue, members []str
 	return shares
 }
 
-func TestRB01_SharesOfEveryStrategyAreDisjointAndComplete(t *testing.T) {
+func TestSharesOfEveryStrategyAreDisjointAndComplete(t *testing.T) {
 	for _, p := range promises() {
 		t.Run(p.name, func(t *testing.T) {
 			seed := testenv.Seed(t)
@@ -118,7 +118,7 @@ func TestRB01_SharesOfEveryStrategyAreDisjointAndComplete(t *testing.T) {
 }
 
 // Once sorted, lists in any order give the same shares.
-func TestRB01_SharesDoNotDependOnTheOrderOfBrokerResponses(t *testing.T) {
+func TestSharesDoNotDependOnTheOrderOfBrokerResponses(t *testing.T) {
 	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for _, p := range promises() {
@@ -142,7 +142,7 @@ func TestRB01_SharesDoNotDependOnTheOrderOfBrokerResponses(t *testing.T) {
 	}
 }
 
-func TestRB02_MembersBeyondTheQueuesHoldNoneUnderEveryStrategy(t *testing.T) {
+func TestMembersBeyondTheQueuesHoldNoneUnderEveryStrategy(t *testing.T) {
 	for _, p := range promises() {
 		t.Run(p.name, func(t *testing.T) {
 			var queues []message.Queue
@@ -163,7 +163,7 @@ func TestRB02_MembersBeyondTheQueuesHoldNoneUnderEveryStrategy(t *testing.T) {
 }
 
 // Two clients with one id count as one member: both compute the same.
-func TestRB03_AnIDListedTwiceIsOneMemberThatHoldsTheFirstShare(t *testing.T) {
+func TestAnIDListedTwiceIsOneMemberThatHoldsTheFirstShare(t *testing.T) {
 	queues := queuesOf(6, "r1@b")
 	for _, p := range promises() {
 		t.Run(p.name, func(t *testing.T) {
@@ -184,7 +184,7 @@ func TestRB03_AnIDListedTwiceIsOneMemberThatHoldsTheFirstShare(t *testing.T) {
 	}
 }
 
-func TestRB04_MachineRoomSharesQueuesOfItsRoomsOnly(t *testing.T) {
+func TestMachineRoomSharesQueuesOfItsRoomsOnly(t *testing.T) {
 	queues, members := queuesOf(4, "r1@a", "r2@b"), membersOf(3)
 	s := MachineRoom("r1")
 	var all []message.Queue
@@ -213,7 +213,7 @@ func TestRB04_MachineRoomSharesQueuesOfItsRoomsOnly(t *testing.T) {
 	assert.Empty(t, share)
 }
 
-func TestRB04_RoomsOfBrokersAreReadAsInTheReference(t *testing.T) {
+func TestRoomsOfBrokersAreReadAsInTheReference(t *testing.T) {
 	for broker, holds := range map[string]bool{
 		"r1@a": true, "r1@a@": true, "r1@a@@": true,
 		"r1@a@b": false, "r1@": false, "r1@@": false, "r1": false, "r1a@b": false, "@r1": false, "@": false, "": false, "r1@@a": false,

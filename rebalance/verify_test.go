@@ -41,7 +41,7 @@ func TestVerifyPassesWhatFitsTogether(t *testing.T) {
 	assert.ErrorIs(t, Verify(Averagely, "G", queuesOf(1, "a"), nil), ErrInvalidArguments)
 }
 
-func TestRB03_VerifyNamesQueuesLeftUnassignedByADuplicateID(t *testing.T) {
+func TestVerifyNamesQueuesLeftUnassignedByADuplicateID(t *testing.T) {
 	q := queuesOf(6, "a")
 	found := verify(t, Averagely, q, []string{"x", "x", "y"})
 	assert.Equal(t, q[2:4], found.Gaps)

@@ -70,7 +70,7 @@ func copyInto(t *testing.T, from, to string) {
 	require.NoError(t, os.WriteFile(to, data, 0o640))
 }
 
-func TestCP04_DroppedTopicRestartsAtOffsetZero(t *testing.T) {
+func TestDroppedTopicRestartsAtOffsetZero(t *testing.T) {
 	t.Parallel()
 	for name, end := range lifeEnds {
 		t.Run(name, func(t *testing.T) {

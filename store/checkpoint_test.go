@@ -67,7 +67,7 @@ func TestCheckpointSavesTheReplay(t *testing.T) {
 	assertQueues(t, s, want)
 }
 
-func TestST02_QueuesMatchTheLogAfterTwoTruncatingCrashes(t *testing.T) {
+func TestQueuesMatchTheLogAfterTwoTruncatingCrashes(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	var want []string
@@ -106,7 +106,7 @@ func TestST02_QueuesMatchTheLogAfterTwoTruncatingCrashes(t *testing.T) {
 	assert.Equal(t, int64(len(want)), put(t, s, "T", 0, "next").QueueOffset)
 }
 
-func TestST04_EmptyExtentFilesDoNotStopOpen(t *testing.T) {
+func TestEmptyExtentFilesDoNotStopOpen(t *testing.T) {
 	t.Parallel()
 	original := testConfig(t)
 	want := manyUnits(t, original)
@@ -148,7 +148,7 @@ func writeFile(t *testing.T, path string, data []byte) {
 	require.NoError(t, os.WriteFile(path, data, 0o640))
 }
 
-func TestST06_DeletedQueueFilesAreRebuiltAtTheRecordedOffsets(t *testing.T) {
+func TestDeletedQueueFilesAreRebuiltAtTheRecordedOffsets(t *testing.T) {
 	t.Parallel()
 	original := testConfig(t)
 	want := manyUnits(t, original)

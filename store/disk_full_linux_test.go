@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestST09_FullDiskRecoversWhenSpaceIsFreed(t *testing.T) {
+func TestFullDiskRecoversWhenSpaceIsFreed(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t, 1<<20)
 	if disk == "" {

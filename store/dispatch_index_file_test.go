@@ -37,7 +37,7 @@ func indexedDir(t *testing.T, cfg Config) *keyedLog {
 	return l
 }
 
-func TestST04_EmptyIndexFilesDoNotStopOpen(t *testing.T) {
+func TestEmptyIndexFilesDoNotStopOpen(t *testing.T) {
 	zeros := make([]byte, 1<<16)
 	synctest.Test(t, func(t *testing.T) {
 		original := indexConfig(t)
@@ -79,7 +79,7 @@ func TestST04_EmptyIndexFilesDoNotStopOpen(t *testing.T) {
 }
 
 // Derived files may be replaced by older copies, one or all of them.
-func TestST06_OlderCopiesOfDerivedFilesAreRejected(t *testing.T) {
+func TestOlderCopiesOfDerivedFilesAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := indexConfig(t)
 		l := indexedDir(t, cfg)

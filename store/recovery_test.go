@@ -50,7 +50,7 @@ func flip(t *testing.T, path string, off int) {
 	overwrite(t, path, off, []byte{data[off] ^ 0x10})
 }
 
-func TestST10_TornWriteAtAnyByteIsTruncatedAndAppendsResume(t *testing.T) {
+func TestTornWriteAtAnyByteIsTruncatedAndAppendsResume(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	killed(t, cfg, "m0", "m1", "m2")
@@ -94,7 +94,7 @@ func TestST10_TornWriteAtAnyByteIsTruncatedAndAppendsResume(t *testing.T) {
 	}
 }
 
-func TestST10_LastFileCutInsideItsHeaderOrToZeroLengthIsRemoved(t *testing.T) {
+func TestLastFileCutInsideItsHeaderOrToZeroLengthIsRemoved(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	var want []string
@@ -128,7 +128,7 @@ func TestST10_LastFileCutInsideItsHeaderOrToZeroLengthIsRemoved(t *testing.T) {
 	}
 }
 
-func TestST10_TailOfGarbageIsTruncated(t *testing.T) { // zeros parse as entries for the WAL
+func TestTailOfGarbageIsTruncated(t *testing.T) { // zeros parse as entries for the WAL
 	t.Parallel()
 	for name, tail := range map[string][]byte{
 		"zeros": make([]byte, 4096), "0xFF": []byte("\xff\xff\xff\xff\xff\xff\xff\xff"), "text": []byte("garbage that parses"), "one": {1},
@@ -151,7 +151,7 @@ func TestST10_TailOfGarbageIsTruncated(t *testing.T) { // zeros parse as entries
 	}
 }
 
-func TestST01_CorruptUnsyncedRecordIsTruncatedAndAppendsResume(t *testing.T) {
+func TestCorruptUnsyncedRecordIsTruncatedAndAppendsResume(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	want := numbered("m", 20)
@@ -176,7 +176,7 @@ func TestST01_CorruptUnsyncedRecordIsTruncatedAndAppendsResume(t *testing.T) {
 	}
 }
 
-func TestST01_CorruptSyncedRecordOpensReadOnlyAndNamesFileAndPosition(t *testing.T) {
+func TestCorruptSyncedRecordOpensReadOnlyAndNamesFileAndPosition(t *testing.T) {
 	t.Parallel()
 	// The evidence that record 10 was synced: the checkpoint, a distance in a later entry of its file, or the next
 	// file's header.

@@ -63,7 +63,7 @@ func change(t *testing.T, dir, path string, data []byte) string {
 	return to
 }
 
-func TestST10_LastFileCutAtAnyByteKeepsEveryWholeRecord(t *testing.T) {
+func TestLastFileCutAtAnyByteKeepsEveryWholeRecord(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	want := twoFiles(t, cfg, mustKillUnsynced)
@@ -252,7 +252,7 @@ func derivedLives(t *testing.T, test func(*testing.T, Config, string, crashPoint
 	}
 }
 
-func TestST06_EveryDerivedFileMayBeDeletedOrOld(t *testing.T) {
+func TestEveryDerivedFileMayBeDeletedOrOld(t *testing.T) {
 	t.Parallel()
 	derivedLives(t, func(t *testing.T, original Config, older string, all crashPoint) {
 		names := derivedFiles(t, original.Dir)
@@ -297,7 +297,7 @@ func TestST06_EveryDerivedFileMayBeDeletedOrOld(t *testing.T) {
 	})
 }
 
-func TestST04_EveryDerivedFileMayBeTornOrZeroed(t *testing.T) {
+func TestEveryDerivedFileMayBeTornOrZeroed(t *testing.T) {
 	t.Parallel()
 	derivedLives(t, func(t *testing.T, original Config, _ string, all crashPoint) {
 		for _, clean := range []bool{true, false} {
@@ -342,7 +342,7 @@ func mend(t *testing.T, cfg Config) {
 	require.NoError(t, s.Close())
 }
 
-func TestST04_EveryFlippedByteOfADerivedFileIsDetectedOrHarmless(t *testing.T) {
+func TestEveryFlippedByteOfADerivedFileIsDetectedOrHarmless(t *testing.T) {
 	t.Parallel()
 	original := testConfig(t)
 	original.tableEntries = 500

@@ -17,7 +17,7 @@ import (
 
 // A write fails at a file size limit, which is then lifted. The store resumes at the janitor's next tick, also with
 // concurrent writers, readers and checks.
-func TestST09_AppendsResumeWhenSpaceIsFreed(t *testing.T) {
+func TestAppendsResumeWhenSpaceIsFreed(t *testing.T) {
 	t.Parallel()
 	if inChild(t) {
 		return

@@ -42,7 +42,7 @@ func sendTo(t *testing.T, p *pocketmq.Producer, topic string, from, n int) {
 	}
 }
 
-func TestCP03_ResetActsAtOnceOnARunningConsumer(t *testing.T) {
+func TestResetActsAtOnceOnARunningConsumer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
@@ -85,7 +85,7 @@ func TestCP03_ResetActsAtOnceOnARunningConsumer(t *testing.T) {
 	})
 }
 
-func TestCP03_ResultOfAHandlerRunningDuringAResetIsIgnored(t *testing.T) {
+func TestResultOfAHandlerRunningDuringAResetIsIgnored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
@@ -133,7 +133,7 @@ func TestCP03_ResultOfAHandlerRunningDuringAResetIsIgnored(t *testing.T) {
 	})
 }
 
-func TestCP03_ResetHoldsForMembersThatCannotPull(t *testing.T) {
+func TestResetHoldsForMembersThatCannotPull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -157,7 +157,7 @@ func TestCP03_ResetHoldsForMembersThatCannotPull(t *testing.T) {
 	})
 }
 
-func TestCP04_RecreatedTopicStartsFresh(t *testing.T) {
+func TestRecreatedTopicStartsFresh(t *testing.T) {
 	t.Parallel()
 	for _, running := range []bool{true, false} {
 		for _, restart := range []bool{false, true} {

@@ -155,7 +155,7 @@ func (f *full) free(string) (int64, error) {
 	return 1 << 40, nil
 }
 
-func TestDR01_AFailedDeliveryOfADelayedMessageIsRepeated(t *testing.T) {
+func TestAFailedDeliveryOfADelayedMessageIsRepeated(t *testing.T) {
 	t.Parallel()
 	for _, crash := range []bool{false, true} {
 		t.Run(fmt.Sprintf("crash %v", crash), func(t *testing.T) {
@@ -193,7 +193,7 @@ func delayOffsets(dir string) string {
 	return filepath.Join(dir, "broker-a-0", "config", "delayOffset.json")
 }
 
-func TestDR02_AWrongStoredDelayPositionIsCorrected(t *testing.T) {
+func TestAWrongStoredDelayPositionIsCorrected(t *testing.T) {
 	t.Parallel()
 	for _, wrong := range []int64{1000, -5} {
 		t.Run(fmt.Sprint(wrong), func(t *testing.T) {

@@ -82,7 +82,7 @@ func TestASentBackMessageGoesUpTheLevelsAndThenToTheDeadLetters(t *testing.T) {
 	})
 }
 
-func TestDR03_DeadLettersShowAtOnce(t *testing.T) {
+func TestDeadLettersShowAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		first := sendOne(t, c, &pocketmq.Message{Body: []byte("x"), Keys: []string{"key"}})
@@ -205,7 +205,7 @@ func TestSendBackChecksTheMessageIdentity(t *testing.T) {
 	})
 }
 
-func TestCP01_BrokerReportsASendBackThatItCannotStore(t *testing.T) {
+func TestBrokerReportsASendBackThatItCannotStore(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var disk full
 		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1},
@@ -336,7 +336,7 @@ func TestTheLargestPropertiesTextCanBeRetriedAndDeadLettered(t *testing.T) {
 }
 
 // A text without its last end mark is not extended by what the broker adds.
-func TestFI02_ABatchKeepsItsPropertiesApart(t *testing.T) {
+func TestABatchKeepsItsPropertiesApart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		conn := dial(t, c, "broker-a")

@@ -97,7 +97,7 @@ func TestRecallFindsMovedAndResentTimers(t *testing.T) {
 	})
 }
 
-func TestDR01_TimersSurviveFailedWrites(t *testing.T) {
+func TestTimersSurviveFailedWrites(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{})
 		for _, body := range numbers(3) {

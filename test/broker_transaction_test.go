@@ -179,7 +179,7 @@ func TestAMessageMayShortenItsImmunity(t *testing.T) {
 	})
 }
 
-func TestTX01_ImmunityUsesNoChecks(t *testing.T) {
+func TestImmunityUsesNoChecks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := loneBroker(t, "", pocketmq.BrokerConfig{TransactionMaxChecks: 5})
 		checks := checkedProducer(t, c, pocketmq.TransactionCommit)

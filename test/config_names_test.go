@@ -35,7 +35,7 @@ var badNames = map[string]string{
 	"properties marks": "a\x01b\x02",
 }
 
-func TestPR04_TheBrokerRefusesNamesThatArePaths(t *testing.T) {
+func TestTheBrokerRefusesNamesThatArePaths(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		root := t.TempDir()
 		dir := filepath.Join(root, "deep", "down", "data")
@@ -122,7 +122,7 @@ func TestPR04_TheBrokerRefusesNamesThatArePaths(t *testing.T) {
 	})
 }
 
-func TestPR04_ClientsRefuseIllegalNames(t *testing.T) {
+func TestClientsRefuseIllegalNames(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{})
 		p := producer(t, c, pocketmq.ProducerConfig{})

@@ -130,7 +130,7 @@ func committed(t testing.TB, c *pocketmq.Cluster, group string, q pocketmq.Messa
 	return -1
 }
 
-func TestOL01_AFailedMessageStaysInPlaceUntilItSucceeds(t *testing.T) {
+func TestAFailedMessageStaysInPlaceUntilItSucceeds(t *testing.T) {
 	t.Parallel()
 	for _, batch := range []int{1, 3} {
 		t.Run(fmt.Sprint("batches of ", batch), func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestOL01_AFailedMessageStaysInPlaceUntilItSucceeds(t *testing.T) {
 	}
 }
 
-func TestOL02_StoppedOrderlyConsumerReleasesItsQueues(t *testing.T) {
+func TestStoppedOrderlyConsumerReleasesItsQueues(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -214,7 +214,7 @@ func vanish(t testing.TB, c *pocketmq.Cluster, co *pocketmq.Consumer) {
 	links(t, c).HealAll()
 }
 
-func TestOL01_AfterACrashTheFailedMessageIsFirstAgain(t *testing.T) {
+func TestAfterACrashTheFailedMessageIsFirstAgain(t *testing.T) {
 	t.Parallel()
 	for _, batch := range []int{1, 3} {
 		t.Run(fmt.Sprint("batches of ", batch), func(t *testing.T) {
@@ -249,7 +249,7 @@ func TestOL01_AfterACrashTheFailedMessageIsFirstAgain(t *testing.T) {
 	}
 }
 
-func TestOL02_TheLocksOfADeadMemberExpire(t *testing.T) {
+func TestTheLocksOfADeadMemberExpire(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -275,7 +275,7 @@ func TestOL02_TheLocksOfADeadMemberExpire(t *testing.T) {
 	})
 }
 
-func TestOL02_ARevokedQueueIsUnlockedWhenItsHandlerHasReturned(t *testing.T) {
+func TestARevokedQueueIsUnlockedWhenItsHandlerHasReturned(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -317,7 +317,7 @@ func TestOL02_ARevokedQueueIsUnlockedWhenItsHandlerHasReturned(t *testing.T) {
 	})
 }
 
-func TestOL02_ShutdownKeepsAQueueLockedWhileItsHandlerRuns(t *testing.T) {
+func TestShutdownKeepsAQueueLockedWhileItsHandlerRuns(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -345,7 +345,7 @@ func TestOL02_ShutdownKeepsAQueueLockedWhileItsHandlerRuns(t *testing.T) {
 	})
 }
 
-func TestOL02_CloseDoesNotUnlockAQueueWhoseHandlerRuns(t *testing.T) {
+func TestCloseDoesNotUnlockAQueueWhoseHandlerRuns(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -365,7 +365,7 @@ func TestOL02_CloseDoesNotUnlockAQueueWhoseHandlerRuns(t *testing.T) {
 	})
 }
 
-func TestOL03_RenewedLocksNeverPauseAndARefusedOneStopsBeforeTheNextMessage(t *testing.T) {
+func TestRenewedLocksNeverPauseAndARefusedOneStopsBeforeTheNextMessage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{
 			LockExpire: time.Second, LockClientLife: 300 * time.Millisecond, LockRenew: 100 * time.Millisecond,
@@ -490,7 +490,7 @@ func TestOrderlyResumesAtOnceAfterABrokersRestart(t *testing.T) {
 	})
 }
 
-func TestOL02_UnsubscribeReleasesTheQueuesAfterTheRunningHandler(t *testing.T) {
+func TestUnsubscribeReleasesTheQueuesAfterTheRunningHandler(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "U": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{})

@@ -72,7 +72,7 @@ func queuesOf(n int, brokers ...string) []pocketmq.MessageQueue {
 	return out
 }
 
-func TestRB01_LiveAssignmentsAreThoseOfTheReferenceAlgorithm(t *testing.T) {
+func TestLiveAssignmentsAreThoseOfTheReferenceAlgorithm(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		brokers   []string
@@ -111,7 +111,7 @@ func TestRB01_LiveAssignmentsAreThoseOfTheReferenceAlgorithm(t *testing.T) {
 	}
 }
 
-func TestRB02_MoreConsumersThanQueues(t *testing.T) {
+func TestMoreConsumersThanQueues(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		var in inbox
@@ -142,7 +142,7 @@ func TestRB02_MoreConsumersThanQueues(t *testing.T) {
 	})
 }
 
-func TestRB03_TwoDefaultConsumersOfOneProcessAreTwoMembers(t *testing.T) {
+func TestTwoDefaultConsumersOfOneProcessAreTwoMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		var in inbox
@@ -162,7 +162,7 @@ func TestRB03_TwoDefaultConsumersOfOneProcessAreTwoMembers(t *testing.T) {
 	})
 }
 
-func TestRB03_EqualInstanceNamesOfOneGroupAreRefused(t *testing.T) {
+func TestEqualInstanceNamesOfOneGroupAreRefused(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		var in inbox
@@ -200,7 +200,7 @@ func (firstLetters) ConsumerRoom(clientID string) string {
 	return name[:1]
 }
 
-func TestRB01_LiveAssignmentOfEveryStrategyEqualsItsPureResult(t *testing.T) {
+func TestLiveAssignmentOfEveryStrategyEqualsItsPureResult(t *testing.T) {
 	t.Parallel()
 	for _, s := range []rebalance.Strategy{
 		rebalance.AveragelyByCircle,
@@ -262,7 +262,7 @@ func TestByConfigConsumersHoldTheirListsAndConsumeThem(t *testing.T) {
 	})
 }
 
-func TestRB05_QueuesAndBrokersAddedAtRunTimeAreConsumed(t *testing.T) {
+func TestQueuesAndBrokersAddedAtRunTimeAreConsumed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a")})
 		admin := c.Admin()

@@ -115,7 +115,7 @@ func TestFailedMessageIsRedeliveredAtEachLevelAndThenDeadLettered(t *testing.T) 
 	})
 }
 
-func TestDR03_ADeadLetterIsReadableAtOnce(t *testing.T) {
+func TestADeadLetterIsReadableAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -230,7 +230,7 @@ func TestTheFirstMessagesOfABatchMayBeDone(t *testing.T) {
 	})
 }
 
-func TestCP01_OffsetPassesAFailedMessageOnlyWhenABrokerHasIt(t *testing.T) {
+func TestOffsetPassesAFailedMessageOnlyWhenABrokerHasIt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -280,7 +280,7 @@ func TestCP01_OffsetPassesAFailedMessageOnlyWhenABrokerHasIt(t *testing.T) {
 	})
 }
 
-func TestCP01_SendReplacesAFailedSendBack(t *testing.T) {
+func TestSendReplacesAFailedSendBack(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]pocketmq.Fault{
 		"refused":      {Err: errFails},
@@ -317,7 +317,7 @@ func TestCP01_SendReplacesAFailedSendBack(t *testing.T) {
 	}
 }
 
-func TestCP01_SendThatReplacesASendBackCreatesADeadLetterAtOnce(t *testing.T) {
+func TestSendThatReplacesASendBackCreatesADeadLetterAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		err error
@@ -528,7 +528,7 @@ func (w queueWatcher) Allocate(group, self string, queues []pocketmq.MessageQueu
 	return strategy(func() {}).Allocate(group, self, queues, members)
 }
 
-func TestCP09_AFailingMessageHasOnePendingCopyAfterEachShutdown(t *testing.T) {
+func TestAFailingMessageHasOnePendingCopyAfterEachShutdown(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{})

@@ -205,7 +205,7 @@ func TestMembersThatSubscribeDifferentlyAreReportedOnce(t *testing.T) {
 	})
 }
 
-func TestRB02_AConsumerWithoutQueuesIsReportedOnce(t *testing.T) {
+func TestAConsumerWithoutQueuesIsReportedOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var log eventLog
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, OnEvent: log.add})
@@ -255,7 +255,7 @@ func TestBroadcastingConsumerSkipsFailedMessages(t *testing.T) {
 	})
 }
 
-func TestCP05_BroadcasterKeepsOffsetsOfAbsentBroker(t *testing.T) {
+func TestBroadcasterKeepsOffsetsOfAbsentBroker(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
 		p := producer(t, c, pocketmq.ProducerConfig{})

@@ -18,7 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
-func TestFI01_TagsWithEqualHashAreDistinguished(t *testing.T) {
+func TestTagsWithEqualHashAreDistinguished(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{})

@@ -36,7 +36,7 @@ func refill(t *testing.T, c *pocketmq.Cluster) {
 	replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 100, 20)
 }
 
-func TestHA03_AConsumerThatHasReadALostTailGetsItsReplacement(t *testing.T) {
+func TestAConsumerThatHasReadALostTailGetsItsReplacement(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{"clustering": {}, "broadcasting": {Model: pocketmq.Broadcasting}} {
 		t.Run(name, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestHA03_AConsumerThatHasReadALostTailGetsItsReplacement(t *testing.T) {
 	}
 }
 
-func TestHA03_APollerThatHasReadALostTailGetsItsReplacement(t *testing.T) {
+func TestAPollerThatHasReadALostTailGetsItsReplacement(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := pairWithLostTail(t, over)
 		co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
@@ -74,7 +74,7 @@ func TestHA03_APollerThatHasReadALostTailGetsItsReplacement(t *testing.T) {
 	})
 }
 
-func TestHA03_AnOffsetCommittedInALostTailSkipsNothing(t *testing.T) {
+func TestAnOffsetCommittedInALostTailSkipsNothing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := pairWithLostTail(t, pocketmq.InMemory())
 		var in inbox
@@ -93,7 +93,7 @@ func TestHA03_AnOffsetCommittedInALostTailSkipsNothing(t *testing.T) {
 	})
 }
 
-func TestHA03_ConsumerThatStartedAfterALostTailGetsItsReplacement(t *testing.T) {
+func TestConsumerThatStartedAfterALostTailGetsItsReplacement(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := pairWithLostTail(t, over)
 		var in inbox
@@ -109,7 +109,7 @@ func TestHA03_ConsumerThatStartedAfterALostTailGetsItsReplacement(t *testing.T) 
 	})
 }
 
-func TestHA03_AConsumerThatStartsBeyondTheEndOfASlaveGetsWhatReplacesALostTail(t *testing.T) {
+func TestAConsumerThatStartsBeyondTheEndOfASlaveGetsWhatReplacesALostTail(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
 		var in inbox
@@ -132,7 +132,7 @@ func TestHA03_AConsumerThatStartsBeyondTheEndOfASlaveGetsWhatReplacesALostTail(t
 	})
 }
 
-func TestHA03_AMemberThatTakesAQueueWhilePausedGetsWhatReplacesALostTail(t *testing.T) {
+func TestAMemberThatTakesAQueueWhilePausedGetsWhatReplacesALostTail(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := pairWithLostTail(t, over)
 		var in inbox
@@ -199,7 +199,7 @@ func TestASlaveBeginsNoEpochBeforeItsLoweredOffsetsAreSaved(t *testing.T) {
 	})
 }
 
-func TestHA03_AnElectedSlaveNamesNoOldOffsetWithItsNewEpoch(t *testing.T) {
+func TestAnElectedSlaveNamesNoOldOffsetWithItsNewEpoch(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
 		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 90)

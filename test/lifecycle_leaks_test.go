@@ -164,7 +164,7 @@ func medians(lives []clusterLife) clusterLife {
 	}
 }
 
-func TestLK01_TwoHundredClustersLeaveNothing(t *testing.T) {
+func TestTwoHundredClustersLeaveNothing(t *testing.T) {
 	ownTemp(t)
 	liveOnce(t, "", nil) // one-time allocations are no leak
 	liveOnce(t, "", overTCP())
@@ -229,7 +229,7 @@ type failedStart struct {
 	close func() error // after a failed start, and at the end
 }
 
-func TestLK02_FailedStartsLeaveNothing(t *testing.T) {
+func TestFailedStartsLeaveNothing(t *testing.T) {
 	ctx := context.Background()
 	causes := map[string]func(t *testing.T) failedStart{
 		"consumer without a name server": func(t *testing.T) failedStart {
@@ -418,7 +418,7 @@ func clusterStart(t *testing.T, cfg pocketmq.ClusterConfig, says string, mend fu
 	}
 }
 
-func TestLK02_CloseAfterAFailedStartIsSafe(t *testing.T) {
+func TestCloseAfterAFailedStartIsSafe(t *testing.T) {
 	cfg := pocketmq.ConsumerConfig{
 		Group: "g", Subscriptions: all("T"), NameServers: []string{"127.1.0.200:9876"}, Transport: pocketmq.InMemory(),
 		Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
@@ -431,7 +431,7 @@ func TestLK02_CloseAfterAFailedStartIsSafe(t *testing.T) {
 	assert.ErrorIs(t, co.Start(t.Context()), pocketmq.ErrClosed)
 }
 
-func TestLK02_AStartWithACancelledContextLeavesNothing(t *testing.T) {
+func TestAStartWithACancelledContextLeavesNothing(t *testing.T) {
 	ownTemp(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -445,7 +445,7 @@ func TestLK02_AStartWithACancelledContextLeavesNothing(t *testing.T) {
 	assertNothingLeft(t, before, "cancelled")
 }
 
-func TestLK03_UseWhileItCloses(t *testing.T) {
+func TestUseWhileItCloses(t *testing.T) {
 	ownTemp(t)
 	before := footprintNow(t)
 	closers := map[string]func(c *pocketmq.Cluster, p *pocketmq.Producer, co *pocketmq.Consumer) error{
@@ -549,10 +549,10 @@ func useWhileItCloses(t *testing.T, over pocketmq.Transport, closeIt func(*pocke
 	assert.Equal(t, accepted.Load(), called.Load(), "each accepted asynchronous send is called back once")
 }
 
-// childEnv makes the test binary play the host of TestLK05.
+// childEnv makes the test binary play the host of TestSignalsOutputAndTheProcessBelongToTheHost.
 const childEnv = "POCKETMQ_TEST_CHILD"
 
-func TestLK05_SignalsOutputAndTheProcessBelongToTheHost(t *testing.T) {
+func TestSignalsOutputAndTheProcessBelongToTheHost(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("a process can't send itself an interrupt on Windows")
 	}
@@ -562,7 +562,7 @@ func TestLK05_SignalsOutputAndTheProcessBelongToTheHost(t *testing.T) {
 // theHostIsLeftAlone runs a host whose cluster is in memory, or over TCP.
 func theHostIsLeftAlone(t *testing.T, over string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestLK05_Host$")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestHostProcess$")
 	cmd.Env = append(os.Environ(), childEnv+"="+t.TempDir(), childEnv+"_OVER="+over)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -584,8 +584,8 @@ func theHostIsLeftAlone(t *testing.T, over string) {
 	assert.Empty(t, stderr.String())
 }
 
-// TestLK05_Host is the child process of the test above.
-func TestLK05_Host(t *testing.T) {
+// TestHostProcess is the child process of the test above.
+func TestHostProcess(t *testing.T) {
 	dir := os.Getenv(childEnv)
 	if dir == "" {
 		t.Skip("the host of another test")
@@ -637,7 +637,7 @@ func TestLK05_Host(t *testing.T) {
 	fmt.Println("host: the last line")
 }
 
-func TestLK06_ALostQueueEndsItsLoop(t *testing.T) {
+func TestALostQueueEndsItsLoop(t *testing.T) {
 	for name, orderly := range map[string]bool{"concurrent": false, "orderly": true} {
 		t.Run(name, func(t *testing.T) {
 			overBoth(t, func(t *testing.T, transport func() pocketmq.Transport) { lostQueues(t, transport(), orderly) })

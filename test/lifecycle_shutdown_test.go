@@ -17,7 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-func TestCP09_ShutdownWaitsForRunningHandlers(t *testing.T) {
+func TestShutdownWaitsForRunningHandlers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -60,7 +60,7 @@ func TestCP09_ShutdownWaitsForRunningHandlers(t *testing.T) {
 	})
 }
 
-func TestCP09_ShutdownThatIsTooShortReportsUnfinishedWork(t *testing.T) {
+func TestShutdownThatIsTooShortReportsUnfinishedWork(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -119,7 +119,7 @@ func slowConsumer(t *testing.T, c *pocketmq.Cluster, in *inbox) *pocketmq.Consum
 	return co
 }
 
-func TestCP09_ShutdownNamesTheOffsetsItCouldNotStore(t *testing.T) {
+func TestShutdownNamesTheOffsetsItCouldNotStore(t *testing.T) {
 	t.Parallel()
 	silent := func(n *pocketmq.MemoryNetwork, client string) { n.Drop(client, "broker-a/0") }
 	for name, tc := range map[string]struct {
@@ -172,7 +172,7 @@ func TestCP09_ShutdownNamesTheOffsetsItCouldNotStore(t *testing.T) {
 	}
 }
 
-func TestCP09_MessagesFinishedDuringShutdownAreCommitted(t *testing.T) {
+func TestMessagesFinishedDuringShutdownAreCommitted(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -206,7 +206,7 @@ func TestCP09_MessagesFinishedDuringShutdownAreCommitted(t *testing.T) {
 	})
 }
 
-func TestCP09_ShutdownEndsWithItsContextWhateverHandlersDo(t *testing.T) {
+func TestShutdownEndsWithItsContextWhateverHandlersDo(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		release := make(chan struct{})
@@ -232,7 +232,7 @@ func TestCP09_ShutdownEndsWithItsContextWhateverHandlersDo(t *testing.T) {
 	})
 }
 
-func TestCP09_AShorterShutdownLeavesTheOtherItsTime(t *testing.T) {
+func TestAShorterShutdownLeavesTheOtherItsTime(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 		var in inbox
@@ -447,7 +447,7 @@ func TestClusterShutdownDrains(t *testing.T) {
 	})
 }
 
-func TestLK03_EverythingRefusesToWorkAfterClose(t *testing.T) {
+func TestEverythingRefusesToWorkAfterClose(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		require.NoError(t, err)

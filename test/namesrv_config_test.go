@@ -148,7 +148,7 @@ func TestANameServerRefusesABrokenKVConfig(t *testing.T) {
 	assert.Len(t, entries, 1)
 }
 
-func TestPR05_SettingsOfANameServerAreNotChangedFromOutside(t *testing.T) {
+func TestSettingsOfANameServerAreNotChangedFromOutside(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})

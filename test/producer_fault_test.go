@@ -135,7 +135,7 @@ func TestBeyondTheLimitOfTheBreakerTheBrokerAvoidedLongestIsUsed(t *testing.T) {
 	})
 }
 
-func TestFT01_ARetryGoesToAnotherBroker(t *testing.T) {
+func TestARetryGoesToAnotherBroker(t *testing.T) {
 	t.Parallel()
 	looksFine := fault.Config{Enabled: true, LatencyMax: []time.Duration{time.Hour}, NotAvailable: []time.Duration{time.Second}}
 	for name, cfg := range map[string]fault.Config{"off": {}, "V5": fault.V5(), "never isolated": looksFine} {
@@ -162,7 +162,7 @@ func TestFT01_ARetryGoesToAnotherBroker(t *testing.T) {
 	}
 }
 
-func TestFT02_TheRouteStaysWhatItIsAndSendsSpreadAfterRecovery(t *testing.T) {
+func TestTheRouteStaysWhatItIsAndSendsSpreadAfterRecovery(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]fault.Config{"V5": fault.V5(), "Breaker": fault.Breaker()} {
 		t.Run(name, func(t *testing.T) {
@@ -214,7 +214,7 @@ func TestFT02_TheRouteStaysWhatItIsAndSendsSpreadAfterRecovery(t *testing.T) {
 	}
 }
 
-func TestFT04_AnUnresponsiveBrokerCostsOneAttemptOnceItIsAvoided(t *testing.T) {
+func TestAnUnresponsiveBrokerCostsOneAttemptOnceItIsAvoided(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		attempt, first time.Duration

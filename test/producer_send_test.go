@@ -23,7 +23,7 @@ import (
 
 var abc = []string{"broker-a", "broker-b", "broker-c"}
 
-func TestFT04_OneUnresponsiveBrokerDoesNotSpendTheBudget(t *testing.T) {
+func TestOneUnresponsiveBrokerDoesNotSpendTheBudget(t *testing.T) {
 	t.Parallel()
 	for name, silence := range map[string]func(n *pocketmq.MemoryNetwork, client string){
 		"silent":             func(n *pocketmq.MemoryNetwork, client string) { n.Drop(client, "broker-a/0") },
@@ -73,7 +73,7 @@ func TestFT04_OneUnresponsiveBrokerDoesNotSpendTheBudget(t *testing.T) {
 	}
 }
 
-func TestFT05_ALostConnectionWakesTheSenderAtOnce(t *testing.T) {
+func TestALostConnectionWakesTheSenderAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -99,7 +99,7 @@ func TestFT05_ALostConnectionWakesTheSenderAtOnce(t *testing.T) {
 	})
 }
 
-func TestFT06_AsyncSendsWithoutABroker(t *testing.T) {
+func TestAsyncSendsWithoutABroker(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -130,7 +130,7 @@ func TestFT06_AsyncSendsWithoutABroker(t *testing.T) {
 	})
 }
 
-func TestFT06_BadArgumentsOfSendAsyncAreReturned(t *testing.T) {
+func TestBadArgumentsOfSendAsyncAreReturned(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -219,7 +219,7 @@ func TestSendValidationMatchesTheReference(t *testing.T) {
 	})
 }
 
-func TestFT06_ABrokerThatStopsHalfWayThroughAsyncSends(t *testing.T) {
+func TestABrokerThatStopsHalfWayThroughAsyncSends(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Dir: t.TempDir()})
 		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 8})
@@ -257,7 +257,7 @@ func TestFT06_ABrokerThatStopsHalfWayThroughAsyncSends(t *testing.T) {
 	})
 }
 
-func TestFT07_AShardingKeyMeansTheSameQueueForEveryProducer(t *testing.T) {
+func TestAShardingKeyMeansTheSameQueueForEveryProducer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const keys = 200
 		queues := func(t *testing.T, p *pocketmq.Producer) [keys]pocketmq.MessageQueue {

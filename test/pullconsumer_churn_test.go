@@ -93,7 +93,7 @@ func (l *ledger) check(t *testing.T, c *pocketmq.Cluster, n int) {
 
 // The case as it was reported: one consumer on 4 queues, another one comes and
 // goes 20 times.
-func TestRB07_PullConsumersLoseNothingWhileMembersChange(t *testing.T) {
+func TestPullConsumersLoseNothingWhileMembersChange(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		p := producer(t, c, pocketmq.ProducerConfig{})
@@ -124,7 +124,7 @@ func TestRB07_PullConsumersLoseNothingWhileMembersChange(t *testing.T) {
 
 // Members join, leave, and die silently, in an order that a seed decides; some
 // commit by hand, some leave their last messages, links come and go.
-func TestRB07_PullConsumersLoseNothingWhenMembersDie(t *testing.T) {
+func TestPullConsumersLoseNothingWhenMembersDie(t *testing.T) {
 	t.Parallel()
 	for _, seed := range append([]uint64{1, 2, 3}, testenv.Seeds(testenv.Random, 1)...) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -202,7 +202,7 @@ func TestRB07_PullConsumersLoseNothingWhenMembersDie(t *testing.T) {
 }
 
 // The same on the real scheduler, for the race detector.
-func TestRB07_PullConsumersLoseNothingOnTheRealScheduler(t *testing.T) {
+func TestPullConsumersLoseNothingOnTheRealScheduler(t *testing.T) {
 	t.Parallel()
 	c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}, Timings: mqtest.Fast()})
 	p := producer(t, c, pocketmq.ProducerConfig{})
@@ -238,7 +238,7 @@ func TestRB07_PullConsumersLoseNothingOnTheRealScheduler(t *testing.T) {
 	l.check(t, c, sent)
 }
 
-func TestLK03_UsingAPullConsumerWhileItCloses(t *testing.T) {
+func TestUsingAPullConsumerWhileItCloses(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
 		p := producer(t, c, pocketmq.ProducerConfig{})

@@ -66,7 +66,7 @@ func TestASlaveIsGivenTheOffsetsOfAllGroups(t *testing.T) {
 	})
 }
 
-func TestHA04_AMasterKeepsWhatWasCommittedAtItsSlave(t *testing.T) {
+func TestAMasterKeepsWhatWasCommittedAtItsSlave(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 2}})
 		conn := dial(t, c, "broker-a")

@@ -51,7 +51,7 @@ func killAndElect(t *testing.T, c *pocketmq.Cluster) int64 {
 	}
 }
 
-func TestHA01_GarbageAtTheReplicationPortIsIgnored(t *testing.T) {
+func TestGarbageAtTheReplicationPortIsIgnored(t *testing.T) {
 	t.Parallel()
 	offset := func(n int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n)) }
 	for name, bytes := range map[string][]byte{
@@ -92,7 +92,7 @@ func TestHA01_GarbageAtTheReplicationPortIsIgnored(t *testing.T) {
 	}
 }
 
-func TestHA02_SlaveThatWasDownTooLongRestartsItsLog(t *testing.T) {
+func TestSlaveThatWasDownTooLongRestartsItsLog(t *testing.T) {
 	t.Parallel()
 	for _, failover := range []bool{false, true} {
 		t.Run(strconv.FormatBool(failover), func(t *testing.T) {
@@ -148,7 +148,7 @@ func inSyncAt(c *pocketmq.Cluster, master, id int64) bool {
 }
 
 // The second variant: the slave's log is the longer one, since the master lost power.
-func TestHA02_SlaveThatIsAheadTruncatesWhatItsMasterLost(t *testing.T) {
+func TestSlaveThatIsAheadTruncatesWhatItsMasterLost(t *testing.T) {
 	t.Parallel()
 	for name, full := range map[string]bool{"at once": false, "once its disk has space": true} {
 		t.Run(name, func(t *testing.T) {
@@ -159,7 +159,7 @@ func TestHA02_SlaveThatIsAheadTruncatesWhatItsMasterLost(t *testing.T) {
 
 // And the master was full when it started, so that its epoch began later: no message comes
 // before that.
-func TestHA02_AMasterThatStartsOnAFullDiskAppendsNothingBeforeItsEpoch(t *testing.T) {
+func TestAMasterThatStartsOnAFullDiskAppendsNothingBeforeItsEpoch(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		for wait := range 20 {
 			c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
@@ -212,7 +212,7 @@ func aheadOfItsMaster(t *testing.T, full bool) {
 	assert.Equal(t, int64(10), eventsOf[pocketmq.Truncated](&events)[0].From)
 }
 
-func TestHA03_OffsetsBeyondTheLogOfTheNewMasterAreLowered(t *testing.T) {
+func TestOffsetsBeyondTheLogOfTheNewMasterAreLowered(t *testing.T) {
 	t.Parallel()
 	for _, live := range []bool{false, true} {
 		name := "between two runs of the consumer"
@@ -272,7 +272,7 @@ func TestHA03_OffsetsBeyondTheLogOfTheNewMasterAreLowered(t *testing.T) {
 	}
 }
 
-func TestHA04_ProgressMadeAtASlaveSurvivesTheReturnOfItsMaster(t *testing.T) {
+func TestProgressMadeAtASlaveSurvivesTheReturnOfItsMaster(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var in inbox
 		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
@@ -318,7 +318,7 @@ func (h errorCount) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-func TestHA06_OnlyWholeRecordsAreReadFromASlave(t *testing.T) {
+func TestOnlyWholeRecordsAreReadFromASlave(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		count := errorCount{n: new(atomic.Int64)}
 		cfg := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication, HATransferBytes: 1 << 10, MinInSyncReplicas: 1}
@@ -370,7 +370,7 @@ func TestHA06_OnlyWholeRecordsAreReadFromASlave(t *testing.T) {
 	})
 }
 
-func TestHA08_EachQueueOffsetNamesOneMessage(t *testing.T) {
+func TestEachQueueOffsetNamesOneMessage(t *testing.T) {
 	t.Parallel()
 	t.Run("the master comes back", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
@@ -452,7 +452,7 @@ func (c *lossyStream) Read(p []byte) (int, error) {
 // A delayed message was delivered, and the master dies before the slaves have it. They must not get
 // the delay progress before the message. The master reports none before the message is confirmed,
 // and slaves adopt none that their log lacks.
-func TestFO10_ProgressThatTravelsFasterThanTheLogLosesNothing(t *testing.T) {
+func TestProgressThatTravelsFasterThanTheLogLosesNothing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var in inbox
 		over := &lossyStreams{Transport: pocketmq.InMemory()}

@@ -86,7 +86,7 @@ func polling(t *testing.T, c *pocketmq.Cluster, in *inbox, cfg pocketmq.PullCons
 	return co
 }
 
-func TestHA04_MessagesConsumedAtASlaveAreNotRedeliveredByTheMaster(t *testing.T) {
+func TestMessagesConsumedAtASlaveAreNotRedeliveredByTheMaster(t *testing.T) {
 	t.Parallel()
 	for name, read := range waysToRead {
 		t.Run(name, func(t *testing.T) {

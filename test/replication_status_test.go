@@ -256,7 +256,7 @@ func inTheEndSend(t testing.TB, p *pocketmq.Producer, body string) {
 	t.Fatal("no master accepts messages")
 }
 
-func TestHA02_ASlaveWhoseLogTheMasterCannotContinueRestartsIt(t *testing.T) {
+func TestASlaveWhoseLogTheMasterCannotContinueRestartsIt(t *testing.T) {
 	t.Parallel()
 	for name, failover := range map[string]bool{"failover": true, "none": false} {
 		t.Run(name, func(t *testing.T) {

@@ -96,7 +96,7 @@ func TestFailedWriteIsReportedEverywhere(t *testing.T) {
 	assert.Empty(t, fenced, "one event")
 }
 
-func TestST09_AFencedBrokerRecoversWhenThereIsSpace(t *testing.T) {
+func TestAFencedBrokerRecoversWhenThereIsSpace(t *testing.T) {
 	if !inOwnProcess(t) {
 		return
 	}

@@ -68,7 +68,7 @@ func flip(t testing.TB, dir, text string) (file string) {
 	return file
 }
 
-func TestST01_CorruptUnsyncedLastRecordIsTruncated(t *testing.T) {
+func TestCorruptUnsyncedLastRecordIsTruncated(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced})
 		q := queue("T", "broker-a", 0)
@@ -95,7 +95,7 @@ func TestST01_CorruptUnsyncedLastRecordIsTruncated(t *testing.T) {
 	})
 }
 
-func TestST01_CorruptSyncedRecordOpensReadOnly(t *testing.T) {
+func TestCorruptSyncedRecordOpensReadOnly(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var events eventLog
 		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{
@@ -142,7 +142,7 @@ func TestST01_CorruptSyncedRecordOpensReadOnly(t *testing.T) {
 	})
 }
 
-func TestST02_TruncatingTheLogRemovesItsQueueEntries(t *testing.T) {
+func TestTruncatingTheLogRemovesItsQueueEntries(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced,
@@ -242,7 +242,7 @@ func copyTree(t testing.TB, from, to string) {
 	require.NoError(t, os.WriteFile(to, data, 0o600))
 }
 
-func TestST07_TornStateFilesFallBackToTheLastGoodOnes(t *testing.T) {
+func TestTornStateFilesFallBackToTheLastGoodOnes(t *testing.T) {
 	t.Parallel()
 	tear := map[string]func(data []byte) []byte{
 		"cut in half":       func(data []byte) []byte { return data[:len(data)/2] },
@@ -327,7 +327,7 @@ func TestST07_TornStateFilesFallBackToTheLastGoodOnes(t *testing.T) {
 	}
 }
 
-func TestST10_ATornLastWriteIsTruncatedAtAnyByte(t *testing.T) {
+func TestATornLastWriteIsTruncatedAtAnyByte(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		// One directory with 3 messages, as a crash leaves it.
@@ -383,7 +383,7 @@ func TestST10_ATornLastWriteIsTruncatedAtAnyByte(t *testing.T) {
 	})
 }
 
-func TestST10_AnEmptyLastFile(t *testing.T) {
+func TestAnEmptyLastFile(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced})
 		p := producer(t, c, pocketmq.ProducerConfig{})

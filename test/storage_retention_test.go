@@ -25,7 +25,7 @@ func oneQueue(t *testing.T, broker pocketmq.BrokerConfig) pocketmq.ClusterConfig
 // cleaned is long enough for a broker to delete what is too old by an hour.
 const cleaned = time.Hour + 30*time.Second
 
-func TestCP02_AGroupWhoseMessagesWereAllDeletedIsNotStuck(t *testing.T) {
+func TestAGroupWhoseMessagesWereAllDeletedIsNotStuck(t *testing.T) {
 	t.Parallel()
 	for _, dir := range []bool{true, false} {
 		for name, from := range map[string]int64{"none": -1, "0": 0, "below": 7, "end": 50, "above": 60} {
@@ -102,7 +102,7 @@ func TestConsumerBelowTheMinimumResumesAtIt(t *testing.T) {
 	})
 }
 
-func TestST09_SendsResumeWhenTheDiskHasSpaceAgain(t *testing.T) {
+func TestSendsResumeWhenTheDiskHasSpaceAgain(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var free atomic.Int64
 		free.Store(1 << 40)

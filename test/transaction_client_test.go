@@ -176,7 +176,7 @@ func TestAFailingTransactionCallbackDecidesNothing(t *testing.T) {
 	}
 }
 
-func TestTX04_AnEndIsRetriedOnlyIfItHadNoEffectAndOtherwiseReported(t *testing.T) {
+func TestAnEndIsRetriedOnlyIfItHadNoEffectAndOtherwiseReported(t *testing.T) {
 	t.Parallel()
 	response := func(code protocol.Code, remark string) pocketmq.Fault {
 		return pocketmq.Fault{Err: &pocketmq.Error{Code: code, Remark: remark}}
@@ -211,7 +211,7 @@ func TestTX04_AnEndIsRetriedOnlyIfItHadNoEffectAndOtherwiseReported(t *testing.T
 	}
 }
 
-func TestTX04_ACommitAtAStoppedBrokerFailsAndACheckCompletesIt(t *testing.T) {
+func TestACommitAtAStoppedBrokerFailsAndACheckCompletesIt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
 		begin := time.Now()

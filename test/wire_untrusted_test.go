@@ -173,7 +173,7 @@ func malformed() map[string][]byte {
 	return vectors
 }
 
-func TestPR01_MalformedFramesEndTheirConnectionOnly(t *testing.T) {
+func TestMalformedFramesEndTheirConnectionOnly(t *testing.T) {
 	underAttack(t, func(t *testing.T, targets []target) {
 		for _, at := range targets {
 			for what, b := range malformed() {
@@ -218,7 +218,7 @@ func heapOf(f func() (undo func())) int64 {
 	return grown
 }
 
-func TestPR02_WebClientsAreClosedAtOnce(t *testing.T) {
+func TestWebClientsAreClosedAtOnce(t *testing.T) {
 	underAttack(t, func(t *testing.T, targets []target) {
 		for _, at := range targets {
 			for what, b := range map[string]string{
@@ -269,7 +269,7 @@ func TestPR02_WebClientsAreClosedAtOnce(t *testing.T) {
 	})
 }
 
-func TestPR05_ServersCannotBeConfiguredRemotely(t *testing.T) {
+func TestServersCannotBeConfiguredRemotely(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "written")
 	underAttack(t, func(t *testing.T, targets []target) {

@@ -62,7 +62,7 @@ func (c *copied) offset(r *Broker) int64 {
 	return at
 }
 
-func TestHA03_CopiedOffsetsNeverLeadTheLog(t *testing.T) {
+func TestCopiedOffsetsNeverLeadTheLog(t *testing.T) {
 	copying(t, func(c *copied) {
 		c.send(0, 10, "T", "")
 		c.commit(0, 8)
@@ -80,7 +80,7 @@ func TestHA03_CopiedOffsetsNeverLeadTheLog(t *testing.T) {
 	})
 }
 
-func TestHA04_ASlavesCommitsReachTheMaster(t *testing.T) {
+func TestASlavesCommitsReachTheMaster(t *testing.T) {
 	copying(t, func(c *copied) {
 		c.send(0, 100, "T", "")
 		c.send(1, 100, "T", "")
@@ -130,7 +130,7 @@ func TestASlaveHasTopicsAndGroupsOfItsMaster(t *testing.T) {
 	})
 }
 
-func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
+func TestANewMasterBeginsWithinItsLog(t *testing.T) {
 	copying(t, func(c *copied) {
 		ctx := c.Context()
 		c.send(0, 100, "T", "")

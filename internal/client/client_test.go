@@ -103,7 +103,7 @@ func TestCloseDuringALoopHeartbeat(t *testing.T) {
 }
 
 // LK-03: all methods while Close runs.
-func TestLK03_UseDuringClose(t *testing.T) {
+func TestUseDuringClose(t *testing.T) {
 	for round := range 15 {
 		w := newWorld(t, 2)
 		_, l := w.broker("broker-a/0")

@@ -71,7 +71,7 @@ func TestProgressOfAFormerMasterIsRefused(t *testing.T) {
 	assert.Zero(t, p.Offset(0))
 }
 
-func TestHA03_ProgressIsClampedAtAPromotion(t *testing.T) {
+func TestProgressIsClampedAtAPromotion(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "delayOffset.json")
 	p := openFile(t, file)
 	require.NoError(t, p.Save(time.UnixMilli(1), []int64{7, 100, 90}, deletions{"T": {1: 100, 2: 5}}))

@@ -208,7 +208,7 @@ func TestMessagesDueTogetherShareAnAppend(t *testing.T) {
 	})
 }
 
-func TestDR01_AnErrorRepeatsTheMessageFromItsOwnPosition(t *testing.T) {
+func TestAnErrorRepeatsTheMessageFromItsOwnPosition(t *testing.T) {
 	for failing := 1; failing <= 3; failing++ {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeLog(time.Second)

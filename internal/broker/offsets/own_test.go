@@ -33,7 +33,7 @@ func exchange(t *testing.T, master, slave *Table) {
 	require.NoError(t, slave.Replace(all, nil, slave.Moves()))
 }
 
-func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
+func TestProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
 	dir := t.TempDir()
 	o := func(name string) statefile.Options {
 		return statefile.Options{File: filepath.Join(dir, name), NoSync: true}
@@ -76,7 +76,7 @@ func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
 	requireOffset(t, slave, 99, "g", "t", 0)
 }
 
-func TestHA04_AResetAtTheMasterOverridesEarlierCommits(t *testing.T) {
+func TestAResetAtTheMasterOverridesEarlierCommits(t *testing.T) {
 	for name, move := range map[string]func(*Table){
 		"reset":            func(m *Table) { m.Reset("g", "t", 0, 60) },
 		"reset, taken":     func(m *Table) { m.Reset("g", "t", 0, 60); m.TakeReset("g", "t", 0); m.Commit("g", "t", 0, 60) },
@@ -175,7 +175,7 @@ func TestGivenKeepsLaterCommits(t *testing.T) {
 	assert.Equal(t, []protocol.OwnOffset{{GroupOffset: offset("g", "t", 1, 11)}}, slave.Own())
 }
 
-func TestHA03_PromotionClampsASlavesOwnOffsets(t *testing.T) {
+func TestPromotionClampsASlavesOwnOffsets(t *testing.T) {
 	master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 	slave.Follow()
 	master.Commit("g", "t", 0, 100)
@@ -245,7 +245,7 @@ func TestCommitOfAKnownQueueAtASlaveDoesNotAllocate(t *testing.T) {
 	assert.Zero(t, testing.AllocsPerRun(100, func() { n++; table.Commit("g", "t", 0, n) }))
 }
 
-func TestHA04_CommitsWhileTheTableIsReplacedAreNotLost(t *testing.T) {
+func TestCommitsWhileTheTableIsReplacedAreNotLost(t *testing.T) {
 	master, slave := open(t, statefile.Options{}), open(t, statefile.Options{})
 	slave.Follow()
 	var wg sync.WaitGroup
@@ -286,7 +286,7 @@ type pair struct {
 	given [][]protocol.OwnOffset // of each, what was given for it
 }
 
-func TestHA04_RandomHistories(t *testing.T) {
+func TestRandomHistories(t *testing.T) {
 	for _, seed := range testenv.Seeds(testenv.Random, 20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			testenv.Record(t, seed)

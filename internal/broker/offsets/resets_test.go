@@ -18,7 +18,7 @@ func requireOffset(t *testing.T, table *Table, want int64, group, topic string, 
 	require.Equal(t, want, got)
 }
 
-func TestCP03_ResetHoldsUntilTheNextPullTakesIt(t *testing.T) {
+func TestResetHoldsUntilTheNextPullTakesIt(t *testing.T) {
 	table := open(t, statefile.Options{})
 	table.Commit("g", "t", 0, 100)
 	table.Reset("g", "t", 0, 60)

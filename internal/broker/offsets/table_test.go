@@ -181,7 +181,7 @@ func TestClampLowersOnlyOffsetsBeyondTheEnd(t *testing.T) {
 	assert.Zero(t, table.Clamp(func(string, int) int64 { return 1 << 40 }))
 }
 
-func TestST07_OffsetsSurviveDamagedFiles(t *testing.T) {
+func TestOffsetsSurviveDamagedFiles(t *testing.T) {
 	cut := func(raw []byte) []byte { return raw[:len(raw)/2] }
 	zero := func(raw []byte) []byte { return make([]byte, len(raw)) }
 	hurt := func(t *testing.T, path string, damage func([]byte) []byte) {

@@ -407,7 +407,7 @@ func TestFailedSaveChangesNothing(t *testing.T) {
 	assert.True(t, changed)
 }
 
-func TestST07_TopicsSurviveDamagedFiles(t *testing.T) {
+func TestTopicsSurviveDamagedFiles(t *testing.T) {
 	cut := func(raw []byte) []byte { return raw[:len(raw)/2] }
 	zero := func(raw []byte) []byte { return make([]byte, len(raw)) }
 	hurt := func(t *testing.T, path string, damage func([]byte) []byte) {

@@ -28,7 +28,7 @@ func stubborn(release <-chan struct{}) func(context.Context, []*message.Ext) err
 	}
 }
 
-func TestCP09ShutdownWaitsForRunningHandlers(t *testing.T) {
+func TestShutdownWaitsForRunningHandlers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 1)
@@ -77,7 +77,7 @@ func TestCP09ShutdownWaitsForRunningHandlers(t *testing.T) {
 	})
 }
 
-func TestCP09ShutdownReturnsAtItsDeadlineAndReportsUnfinishedWork(t *testing.T) {
+func TestShutdownReturnsAtItsDeadlineAndReportsUnfinishedWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 1)
@@ -179,7 +179,7 @@ func finishedAtShutdown(t *testing.T, edit func(*Config)) (*world, *Consumer) {
 	return w, e
 }
 
-func TestCP09ShutdownNamesTheOffsetsThatWereNotStored(t *testing.T) {
+func TestShutdownNamesTheOffsetsThatWereNotStored(t *testing.T) {
 	t.Run("broker after broker, within ctx", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w, e := finishedAtShutdown(t, nil)
@@ -272,7 +272,7 @@ func TestCP09ShutdownNamesTheOffsetsThatWereNotStored(t *testing.T) {
 	})
 }
 
-func TestCP09ShutdownCommitsFinishedMessagesWhileItWaits(t *testing.T) {
+func TestShutdownCommitsFinishedMessagesWhileItWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 4)
@@ -670,7 +670,7 @@ func TestCloseDuringStart(t *testing.T) {
 	})
 }
 
-func TestLK03EveryCallIsSafeWhileTheConsumerCloses(t *testing.T) {
+func TestEveryCallIsSafeWhileTheConsumerCloses(t *testing.T) {
 	for round := range 30 {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a")

@@ -211,7 +211,7 @@ func TestWhereABroadcasterBegins(t *testing.T) {
 	}
 }
 
-func TestCP05BroadcasterKeepsOffsetsOfAbsentBroker(t *testing.T) {
+func TestBroadcasterKeepsOffsetsOfAbsentBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a", "b")
 		w.topic(testTopic, "a", 1)

@@ -387,7 +387,7 @@ func TestCachedMessagesBeforeATruncatedEndAreConsumed(t *testing.T) {
 	})
 }
 
-func TestFI01HashCollisionsAreFilteredAndTheOffsetAdvances(t *testing.T) {
+func TestHashCollisionsAreFilteredAndTheOffsetAdvances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 1)

@@ -189,7 +189,7 @@ func TestStrategyFaultsKeepWhatIsHeld(t *testing.T) {
 	}
 }
 
-func TestRB02MoreConsumersThanQueues(t *testing.T) {
+func TestMoreConsumersThanQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 4)
@@ -226,7 +226,7 @@ func TestRB02MoreConsumersThanQueues(t *testing.T) {
 	})
 }
 
-func TestRB05QueuesAndBrokersAddedAtRunTimeStartAtTheirMinimum(t *testing.T) {
+func TestQueuesAndBrokersAddedAtRunTimeStartAtTheirMinimum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 4)
@@ -361,7 +361,7 @@ func TestRevokedQueueIsCommittedForItsNextOwner(t *testing.T) {
 	})
 }
 
-func TestLK06IdleConsumerWakesForItsTimersOnly(t *testing.T) {
+func TestIdleConsumerWakesForItsTimersOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 10)

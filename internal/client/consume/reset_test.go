@@ -15,7 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-func TestCP03AResetActsAtOnceAndABatchInFlightDoesNotUndoIt(t *testing.T) {
+func TestAResetActsAtOnceAndABatchInFlightDoesNotUndoIt(t *testing.T) {
 	for name, to := range map[string]int64{"back": 60, "to the end": 100} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestCP03AResetActsAtOnceAndABatchInFlightDoesNotUndoIt(t *testing.T) {
 	}
 }
 
-func TestCP03TheResetPositionIsCommittedUntilItIsConsumed(t *testing.T) {
+func TestTheResetPositionIsCommittedUntilItIsConsumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 1)

@@ -41,7 +41,7 @@ func refuseSend(*protocol.SendMessageRequest) error {
 	return protocol.Errorf(protocol.SystemError, "no send")
 }
 
-func TestCP01OffsetPassesAFailedMessageOnlyWhenABrokerHasIt(t *testing.T) {
+func TestOffsetPassesAFailedMessageOnlyWhenABrokerHasIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 1)

@@ -91,7 +91,7 @@ func TestFileIsReadableByPeople(t *testing.T) {
 	assert.Equal(t, "{\"a\":1}\n#crc32c cff7d56a\n", string(raw))
 }
 
-func TestST07_StateFileSurvivesCorruption(t *testing.T) {
+func TestStateFileSurvivesCorruption(t *testing.T) {
 	old, now := `{"offsetTable":{"orders@g":{"0":11}}}`, `{"offsetTable":{"orders@g":{"0":12}}}`
 	cut := func(raw []byte) []byte { return raw[:len(raw)/2] }
 	zero := func(raw []byte) []byte { return make([]byte, len(raw)) }
@@ -178,7 +178,7 @@ func TestST07_StateFileSurvivesCorruption(t *testing.T) {
 
 // A kill is simulated by looking at a copy of the directory before and after each step of a save,
 // with every possible torn length of the file being written.
-func TestST07_KillAtAnyStepOfASaveLeavesAFileThatLoads(t *testing.T) {
+func TestKillAtAnyStepOfASaveLeavesAFileThatLoads(t *testing.T) {
 	for _, existing := range [][]string{nil, {"first"}, {"zeroth, and longer than the others", "first"}} {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "state.json")

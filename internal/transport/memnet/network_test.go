@@ -10,7 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-func TestRB03_SecondClientOfOneIDIsRefused(t *testing.T) {
+func TestSecondClientOfOneIDIsRefused(t *testing.T) {
 	n := New()
 	release, err := n.Claim("orders", "10.0.0.1@blue")
 	require.NoError(t, err)

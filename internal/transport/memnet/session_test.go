@@ -21,7 +21,7 @@ import (
 const lost = "connection to broker-a/0 (127.1.0.1:10911) lost"
 
 // FT-05: losing the connection wakes the waiting caller at once.
-func TestFT05_LossWakesTheWaitingCaller(t *testing.T) {
+func TestLossWakesTheWaitingCaller(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		end  func(w *world)
@@ -333,7 +333,7 @@ func TestSessionThatEndsDuringConnectIsClosedAtTheServer(t *testing.T) {
 }
 
 // LK-03: using sessions while links are cut and listeners close.
-func TestLK03_UseDuringCutAndClose(t *testing.T) {
+func TestUseDuringCutAndClose(t *testing.T) {
 	seed := testenv.Seed(t)
 	rounds := 40
 	if testing.Short() {
