@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -473,3 +474,15 @@ func (c *Cluster) closeBroker(b *Broker) error {
 	}
 	return b.Close()
 }
+
+// sharing returns the context in which a server of a Cluster opens the cluster's accounts.
+func (w *wiring) sharing(ctx context.Context) context.Context {
+	if w.accounts == nil {
+		return ctx
+	}
+	return (&access.Process{Store: w.accounts}).Context(ctx)
+}
+
+// Credentials returns the credentials of the cluster's servers and its Admin, which have
+// every permission. They are zero unless ClusterConfig has an ACL or Credentials.
+func (c *Cluster) Credentials() acl.Credentials { return c.cfg.Credentials }

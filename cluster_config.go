@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 )
 
@@ -247,4 +248,22 @@ func entryOr(list []string, id int64, def string) string {
 		return def
 	}
 	return cmp.Or(list[id], def)
+}
+
+// checkAccess gives the members of a cluster with an ACL an admin account.
+func (cfg *ClusterConfig) checkAccess(p *configErrors) {
+	if cfg.ACL = cfg.ACL.Clone(); cfg.ACL != nil && cfg.Credentials.IsZero() {
+		cfg.Credentials = access.RandomCredentials()
+	}
+	if cfg.ACL != nil {
+		own := cfg.Credentials
+		switch i := slices.IndexFunc(cfg.ACL.Accounts, func(a acl.Account) bool { return a.AccessKey == own.AccessKey }); {
+		case own.Validate() != nil: // reported below
+		case i < 0:
+			cfg.ACL.Accounts = append(cfg.ACL.Accounts, acl.Account{AccessKey: own.AccessKey, SecretKey: own.SecretKey, Admin: true})
+		case !cfg.ACL.Accounts[i].Admin || cfg.ACL.Accounts[i].SecretKey != own.SecretKey:
+			p.add("Credentials: account %q of ACL is not an admin or has a different secret key", own.AccessKey)
+		}
+	}
+	cfg.ACL = checkAccess(p, cfg.ACL, &cfg.Credentials, false)
 }

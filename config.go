@@ -1,6 +1,7 @@
 package pocketmq
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,10 +12,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/client/namespace"
 	"github.com/pocketmq/pocketmq/internal/disk/abspath"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/remoting"
 )
 
 // Defaults and limits of the configs. Sizes are in bytes.
@@ -171,4 +178,57 @@ func checkUpdatable(p *configErrors, keys, known []string) []string {
 		}
 	}
 	return slices.Clone(keys)
+}
+
+// newIdentity returns a client's identity. Without clientIP, its ID has the host's
+// address if t uses the operating system's network.
+func newIdentity(t Transport, clientIP, instance string) client.Identity {
+	if tcp, ok := t.(*remoting.Transport); ok && clientIP == "" && tcp.OverTCP() {
+		clientIP = client.HostIP()
+	}
+	return client.NewIdentity(cmp.Or(clientIP, client.Loopback), instance)
+}
+
+// checkIdentity checks a client's group and its optional address and instance name.
+func checkIdentity(p *configErrors, group, clientIP, instance string) {
+	if ip, err := netip.ParseAddr(clientIP); clientIP != "" && (err != nil || ip.Zone() != "") {
+		p.add("ClientIP %q is not an IP literal without a port or zone", truncate.Name(clientIP))
+	}
+	p.check("Group", message.ValidateGroup(group))
+	if strings.ContainsFunc(instance, func(r rune) bool { return r < 0x21 || r == 0x7f }) {
+		p.add("InstanceName %q contains a space or a control character", instance)
+	}
+}
+
+func clientConfig(id string, nameServers []string, transport Transport, t Timings, log *slog.Logger) client.Config {
+	return client.Config{
+		Node: id, NameServers: nameServers, Transport: transport, Logger: log,
+		RouteRefresh: t.RouteRefresh, RouteRetry: t.RouteRetry, Heartbeat: t.ClientHeartbeat,
+	}
+}
+
+// checkTenant checks a client's credentials and namespace.
+func checkTenant(p *configErrors, credentials acl.Credentials, ns string) {
+	p.check("Credentials", credentials.Validate())
+	p.check("Namespace", namespace.Name(ns).Validate())
+}
+
+// clientTransport returns t for a client with these credentials, in a namespace.
+func clientTransport(t Transport, credentials acl.Credentials, ns string) Transport {
+	return namespace.Name(ns).Transport(access.Transport(t, credentials, nil))
+}
+
+// checkAccess checks a server's ACL and own credentials, and returns a copy of the ACL. The
+// credentials default to its first admin account, which must exist if they are required.
+func checkAccess(p *configErrors, cfg *acl.Config, credentials *acl.Credentials, required bool) *acl.Config {
+	p.check("ACL", cfg.Validate())
+	p.check("Credentials", credentials.Validate())
+	if cfg != nil && credentials.IsZero() {
+		if i := slices.IndexFunc(cfg.Accounts, func(a acl.Account) bool { return a.Admin }); i >= 0 {
+			*credentials = cfg.Accounts[i].Credentials()
+		} else if required {
+			p.add("ACL has no admin account, which this server needs to call others: add one, or set Credentials")
+		}
+	}
+	return cfg.Clone()
 }

@@ -5,137 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/fault"
 	"github.com/pocketmq/pocketmq/internal/client/produce"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
 	"github.com/pocketmq/pocketmq/message"
 )
-
-// Defaults of ProducerConfig.
-const (
-	defaultProducerGroup = "DEFAULT_PRODUCER"
-	// Brokers send checks to any producer of the group, and a plain one cannot respond to them.
-	defaultTransactionGroup = "DEFAULT_TRANSACTION_PRODUCER"
-
-	defaultSendTimeout      = 3 * time.Second
-	defaultRetries          = 2
-	defaultCompressOver     = 4096
-	defaultClientQueues     = 4
-	defaultMaxInFlight      = 1000
-	defaultMaxInFlightBytes = 64 << 20
-	maxRetries              = 100
-)
-
-// ProducerConfig configures a Producer. NewProducer copies it. Defaults are in square
-// brackets, the names in Java's DefaultMQProducer in parentheses.
-type ProducerConfig struct {
-	Group        string   // ["DEFAULT_PRODUCER"; with CheckTransaction "DEFAULT_TRANSACTION_PRODUCER"] (producerGroup)
-	InstanceName string   // part of the client ID; "" = unique (instanceName)
-	ClientIP     string   // the other part of the client ID: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
-	NameServers  []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
-	Transport    Transport
-
-	Credentials acl.Credentials // sign every request; zero = unsigned (AclClientRPCHook)
-	Namespace   string          // prefix of topics and groups at the servers, "<Namespace>%<name>"; calls and results omit it (namespace)
-
-	SendTimeout        time.Duration // for a send including all attempts [3 s, and 7 s more during an election; see Send] (sendMsgTimeout)
-	AttemptTimeout     time.Duration // for one attempt; 0 = remaining time / remaining attempts (sendMsgMaxTimeoutPerRequest)
-	Retries            int           // attempts after the first [2], at most 100; NoRetries = none; see Send for failovers (retryTimesWhenSendFailed)
-	CompressOver       int           // bodies of at least this many bytes are compressed [4096]; -1 = never (compressMsgBodyOverHowmuch)
-	Compression        Compression   // [Zlib] (compressType)
-	MaxMessageSize     int           // bytes of an uncompressed body, or of a whole batch [4 MiB] (maxMessageSize)
-	DefaultTopicQueues int           // queues requested for an auto-created topic [4] (defaultTopicQueueNums)
-	MaxInFlight        int           // unfinished asynchronous sends [1000]
-	MaxInFlightBytes   int64         // their bodies together; each counts as at least MaxInFlightBytes/MaxInFlight, and a larger one is sent alone [64 MiB]
-
-	// DisableBatching gives each message of Send and SendAsync its own request. RocketMQ 5.5
-	// stores batched messages without MSG_REGION and TRACE_ON, which Java's tracing needs.
-	DisableBatching bool
-
-	// Fault controls when slow or failing brokers are avoided. With the zero value, a retry
-	// avoids only the broker that just failed. fault.V5() is RocketMQ's latency fault
-	// tolerance (sendLatencyFaultEnable, startDetectorEnable). See SetFault.
-	Fault fault.Config
-
-	// CheckTransaction reports the outcome of m's local transaction to a broker that has
-	// not received it. SendInTransaction requires it. Brokers query any producer of Group,
-	// so use a dedicated group and read shared, durable state. An error or a panic is
-	// logged and means TransactionUnknown. Up to 8 calls run concurrently, from Start on.
-	// ctx ends after 30 s or with Close (TransactionListener.checkLocalTransaction).
-	CheckTransaction func(ctx context.Context, m *MessageExt) (TransactionState, error)
-
-	// Interceptors run in order before every send, and get its outcome in reverse order
-	// (SendMessageHook).
-	Interceptors []SendInterceptor
-
-	Timings Timings
-	Logger  *slog.Logger // nil = silent
-}
-
-// SendInterceptor runs on the caller's goroutine, once for all attempts of a send. An
-// error cancels the send and is returned to the caller. Otherwise done, unless it is nil,
-// runs once with the outcome: before the call returns, or before SendAsync's callback.
-type SendInterceptor func(ctx context.Context, s SendInfo) (done func(SendOutcome), err error)
-
-// SendInfo describes a send to a SendInterceptor.
-type SendInfo struct {
-	Group, ClientID string
-	// Messages are copies that the interceptor may change; Properties is never nil. The
-	// bytes of Body are the caller's: replace it rather than change it, and do not read it
-	// in done. There are several only in SendBatch. A reply has no Topic.
-	Messages      []*Message
-	Namespace     string // of the producer
-	Transactional bool   // done runs after the local transaction and its decision
-}
-
-// SendOutcome is the outcome of a send. For a Request it covers only storing the message.
-type SendOutcome struct {
-	Result *SendResult // nil after a failure or a one-way send
-	Err    error
-	// The broker reports these with a Result. TraceOn is false if it has tracing disabled.
-	Region  string
-	TraceOn bool
-}
-
-// chainSend combines interceptors. It returns nil for none.
-func chainSend(list []SendInterceptor, group, clientID, ns string) produce.Interceptor {
-	if len(list) == 0 {
-		return nil
-	}
-	return func(ctx context.Context, ms []*Message, transactional bool) (produce.Observer, error) {
-		var dones []func(SendOutcome)
-		observer := func(r *produce.Result, err error) {
-			var o SendOutcome
-			o.Result, o.Err = sendResult(r, err)
-			if r != nil {
-				o.Region, o.TraceOn = r.Region, r.TraceOn
-				if transactional {
-					o.Result.TransactionID, o.Result.TransactionState = r.MsgID, r.State
-				}
-			}
-			for _, done := range slices.Backward(dones) {
-				done(o)
-			}
-		}
-		for _, intercept := range list {
-			done, err := intercept(ctx, SendInfo{Group: group, ClientID: clientID, Messages: ms, Namespace: ns, Transactional: transactional})
-			if err != nil {
-				observer(nil, err)
-				return nil, err
-			}
-			if done != nil {
-				dones = append(dones, done)
-			}
-		}
-		return observer, nil
-	}
-}
 
 // Producer sends messages. Safe for concurrent use. Java: DefaultMQProducer.
 //
@@ -203,27 +81,6 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 		},
 	})
 	return pr, nil
-}
-
-// sharingOver returns how concurrent sends share requests. A custom Transport may rely on single sends.
-func sharingOver(t Transport) produce.Sharing {
-	switch {
-	case overWire(t):
-		return produce.ShareAndWait
-	case networkOf(t) != nil:
-		return produce.ShareAtOnce
-	}
-	return produce.ShareNothing
-}
-
-// orNone replaces 0 by def and accepts -1 = none.
-func orNone(p *configErrors, field string, n *int, def int) {
-	switch {
-	case *n == 0:
-		*n = def
-	case *n < -1:
-		p.add("%s is %d, must be positive, 0 (= %d) or -1 (none)", field, *n, def)
-	}
 }
 
 // Start claims the client ID and starts the background work. The first send looks up
