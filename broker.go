@@ -17,9 +17,12 @@ import (
 	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
+
+// internal/broker does the work: start at its dispatch.go. The config is in broker_config.go.
 
 // Broker stores messages and serves them. Safe for concurrent use.
 // Java: BrokerController.
@@ -89,7 +92,7 @@ func (b *Broker) Start(ctx context.Context) error {
 
 // lockDir precedes every use of the directory. After a failed start, undo unlocks it and removes a new one.
 func (b *Broker) lockDir(ctx context.Context) (undo func() error, err error) {
-	b.locks = cmp.Or(b.wire.locks, datadir.LocksOf(ctx))
+	b.locks = cmp.Or(b.wire.locks, startopt.Of(ctx).Locks, new(datadir.Locks))
 	switch {
 	case !b.wire.ephemeral:
 		b.lock, err = b.locks.Take(b.cfg.Dir)
@@ -101,12 +104,14 @@ func (b *Broker) lockDir(ctx context.Context) (undo func() error, err error) {
 
 // open starts the broker in its locked directory.
 func (b *Broker) open(ctx context.Context) error {
-	accounts, err := access.Open(b.wire.sharing(ctx), b.cfg.ACL, filepath.Join(b.cfg.Dir, "config"))
+	options := startopt.Of(ctx)
+	accounts, err := access.Open(b.wire.sharedAccounts(options), b.cfg.ACL, filepath.Join(b.cfg.Dir, "config"))
 	if err != nil {
 		return err
 	}
 	b.ownEvents = newEmitter(b.cfg.OnEvent)
 	cfg := b.runConfig(accounts.Policy(b.cfg.Cluster, b.cfg.Name))
+	cfg.DropIn = options.DropIn
 	if b.lock != nil {
 		cfg.Store.Claim = b.lock.Claim
 	}

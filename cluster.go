@@ -29,6 +29,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/faultinject/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/internal/transport/listen"
@@ -92,6 +93,14 @@ type wiring struct {
 	firstStart
 }
 
+// sharedAccounts returns the accounts of a server's Cluster, or else those of its start options. It may return nil.
+func (w *wiring) sharedAccounts(options startopt.Options) *access.Process {
+	if w.accounts == nil {
+		return options.Accounts
+	}
+	return &access.Process{Store: w.accounts}
+}
+
 // clusterLabel is the pprof label that all goroutines of a cluster, and of
 // clients started through it, carry.
 const clusterLabel = "pocketmq-cluster"
@@ -115,11 +124,13 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 		return nil, fmt.Errorf("start cluster %s: %w", cfg.Name, err)
 	}
 	c := &Cluster{controllers: make(map[string]*controller.Controller), cfg: cfg, dir: cfg.Dir, log: loggerOf(cfg.Logger), turn: make(chan struct{}, 1)}
-	c.network, c.warnings.Copy = networkOf(cfg.Transport), apache.CopyOf(ctx)
+	options := startopt.Of(ctx)
+	c.network = networkOf(cfg.Transport)
+	c.warnings.Copy = options.Warnings
 	c.life.Name, c.wire.inCluster, c.wire.strict, c.wire.chaos = "cluster "+cfg.Name, true, cfg.Strict, c.newChaos()
 	c.wire.hasGroup = c.hasGroup
 	c.wire.unconfigured = func() []broker.Unconfigured { return *c.unconfigured.Load() }
-	c.wire.locks = datadir.LocksOf(ctx)
+	c.wire.locks = cmp.Or(options.Locks, new(datadir.Locks))
 	if l, ok := pprof.Label(ctx, clusterLabel); ok {
 		c.label = l
 	} else {
@@ -162,7 +173,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 	if c.stored, err = datadir.Members(c.dir); err != nil {
 		return err
 	}
-	if c.wire.accounts, err = access.Open(ctx, c.cfg.ACL, c.cfg.Dir); err != nil {
+	if c.wire.accounts, err = access.Open(startopt.Of(ctx).Accounts, c.cfg.ACL, c.cfg.Dir); err != nil {
 		return err
 	}
 	var groups []string
@@ -473,14 +484,6 @@ func (c *Cluster) closeBroker(b *Broker) error {
 		return b.stop((*broker.Broker).Discard)
 	}
 	return b.Close()
-}
-
-// sharing returns the context in which a server of a Cluster opens the cluster's accounts.
-func (w *wiring) sharing(ctx context.Context) context.Context {
-	if w.accounts == nil {
-		return ctx
-	}
-	return (&access.Process{Store: w.accounts}).Context(ctx)
 }
 
 // Credentials returns the credentials of the cluster's servers and its Admin, which have

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -77,14 +77,17 @@ func (c *Cluster) SetChaos(ctx context.Context, setting string) error {
 	if err != nil {
 		return err
 	}
-	if spec.On() && !c.wire.ephemeral && !datadir.IsTemporary(ctx) {
+	if spec.On() && !c.wire.ephemeral && !startopt.Of(ctx).TemporaryDir {
 		return fmt.Errorf("chaos %v: it would store duplicates in %s; "+
 			"leave ClusterConfig.Dir unset, or run pocketmq serve without -dir and store paths: %w", spec, c.dir, ErrNotSupported)
 	}
-	if err = c.change(ctx, func(ctx context.Context) error { return c.wire.chaos.Set(ctx, spec) }); err == nil {
-		chaos.NoteSet(c.ctx)
+	if err := c.change(ctx, func(ctx context.Context) error { return c.wire.chaos.Set(ctx, spec) }); err != nil {
+		return err
 	}
-	return err
+	if set := startopt.Of(c.ctx).ChaosSet; set != nil {
+		set.Store(true)
+	}
+	return nil
 }
 
 // ChaosStatus is a snapshot of a cluster's chaos.

@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 )
 
 // Reset returns the cluster to its state after StartCluster, for the next test. It replaces all
@@ -26,7 +27,7 @@ import (
 // servers may be down: call Reset again.
 func (c *Cluster) Reset(ctx context.Context) error {
 	return c.change(ctx, func(ctx context.Context) error {
-		if !c.wire.ephemeral && !datadir.IsTemporary(ctx) {
+		if !c.wire.ephemeral && !startopt.Of(ctx).TemporaryDir {
 			return fmt.Errorf("reset cluster %s: it would delete the data in %s; "+
 				"leave ClusterConfig.Dir unset, or run pocketmq serve without -dir and store paths: %w", c.cfg.Name, c.dir, ErrNotSupported)
 		}

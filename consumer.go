@@ -1,19 +1,17 @@
 package pocketmq
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math"
-	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client/consume"
 	"github.com/pocketmq/pocketmq/internal/faultinject/inject"
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
+
+// internal/client/consume does the work: start at its doc.go. The config is in consumer_config.go.
 
 // Consumer pushes messages to a Handler. It divides the subscribed queues with the
 // other members of its group, pulls its own and commits their offsets. Safe for
@@ -47,35 +45,8 @@ type Consumer struct{ impl consume.Consumer }
 func NewConsumer(cfg ConsumerConfig) (*Consumer, error) { return newConsumer(cfg, nil, nil) }
 
 func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*Consumer, error) {
-	p := configErrors{what: "ConsumerConfig"}
-	cfg.checkShared(&p)
-	if cfg.Handler == nil {
-		p.add("Handler is nil")
-	} else if cfg.BatchSize > 1 && consume.IsEachMessage(cfg.Handler) {
-		p.add("BatchSize is %d, but EachMessage handles one message at a time; remove BatchSize", cfg.BatchSize)
-	}
-	if i := slices.IndexFunc(cfg.Interceptors, func(f ConsumeInterceptor) bool { return f == nil }); i >= 0 {
-		p.add("Interceptors[%d] is nil", i)
-	}
-	cfg.checkLite(&p)
-	cfg.checkPop(&p)
-	positive(&p, "Concurrency", &cfg.Concurrency, defaultConcurrency)
-	positive(&p, "BatchSize", &cfg.BatchSize, defaultBatchSize)
 	growPulls := cfg.PullBatchSize == 0
-	positive(&p, "PullBatchSize", &cfg.PullBatchSize, defaultPullBatchSize)
-	positive(&p, "MaxCached", &cfg.MaxCached, defaultMaxCached)
-	positive(&p, "MaxCachedBytes", &cfg.MaxCachedBytes, defaultMaxCachedBytes)
-	positive(&p, "MaxCachedTotal", &cfg.MaxCachedTotal, defaultCachedTotal())
-	positive(&p, "MaxSpan", &cfg.MaxSpan, defaultMaxSpan)
-	defaultOrNone(&p, "MaxReconsume", cfg.MaxReconsume)
-	if cfg.MaxReconsume > math.MaxInt32 {
-		p.add("MaxReconsume is %d, must be at most %d", cfg.MaxReconsume, math.MaxInt32)
-	}
-	defaultOrNone(&p, "ConsumeTimeout", cfg.ConsumeTimeout)
-	cfg.ConsumeTimeout = cmp.Or(cfg.ConsumeTimeout, defaultConsumeTimeout)
-	positive(&p, "CloseTimeout", &cfg.CloseTimeout, node.CloseTimeout)
-	cfg.Timings.validate(&p)
-	if err := p.err(); err != nil {
+	if err := cfg.check(); err != nil {
 		return nil, err
 	}
 	c := new(Consumer)

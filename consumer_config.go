@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"math"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/client/consume"
 	"github.com/pocketmq/pocketmq/internal/client/namespace"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/rebalance"
 )
@@ -359,4 +361,36 @@ func maxReconsume(n int) int {
 		return 0
 	}
 	return n
+}
+
+// check fills in the defaults, and reports all violations.
+func (cfg *ConsumerConfig) check() error {
+	p := configErrors{what: "ConsumerConfig"}
+	cfg.checkShared(&p)
+	if cfg.Handler == nil {
+		p.add("Handler is nil")
+	} else if cfg.BatchSize > 1 && consume.IsEachMessage(cfg.Handler) {
+		p.add("BatchSize is %d, but EachMessage handles one message at a time; remove BatchSize", cfg.BatchSize)
+	}
+	if i := slices.IndexFunc(cfg.Interceptors, func(f ConsumeInterceptor) bool { return f == nil }); i >= 0 {
+		p.add("Interceptors[%d] is nil", i)
+	}
+	cfg.checkLite(&p)
+	cfg.checkPop(&p)
+	positive(&p, "Concurrency", &cfg.Concurrency, defaultConcurrency)
+	positive(&p, "BatchSize", &cfg.BatchSize, defaultBatchSize)
+	positive(&p, "PullBatchSize", &cfg.PullBatchSize, defaultPullBatchSize)
+	positive(&p, "MaxCached", &cfg.MaxCached, defaultMaxCached)
+	positive(&p, "MaxCachedBytes", &cfg.MaxCachedBytes, defaultMaxCachedBytes)
+	positive(&p, "MaxCachedTotal", &cfg.MaxCachedTotal, defaultCachedTotal())
+	positive(&p, "MaxSpan", &cfg.MaxSpan, defaultMaxSpan)
+	defaultOrNone(&p, "MaxReconsume", cfg.MaxReconsume)
+	if cfg.MaxReconsume > math.MaxInt32 {
+		p.add("MaxReconsume is %d, must be at most %d", cfg.MaxReconsume, math.MaxInt32)
+	}
+	defaultOrNone(&p, "ConsumeTimeout", cfg.ConsumeTimeout)
+	cfg.ConsumeTimeout = cmp.Or(cfg.ConsumeTimeout, defaultConsumeTimeout)
+	positive(&p, "CloseTimeout", &cfg.CloseTimeout, node.CloseTimeout)
+	cfg.Timings.validate(&p)
+	return p.err()
 }

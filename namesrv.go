@@ -13,7 +13,10 @@ import (
 	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 	"github.com/pocketmq/pocketmq/internal/namesrv"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 )
+
+// internal/namesrv does the work: start at its routetable. The config is in namesrv_config.go.
 
 // NameServer holds the routes of a cluster: its brokers and their topics. It does
 // not contact other name servers, and drops unresponsive brokers. It also holds a KV
@@ -48,17 +51,7 @@ type NameServer struct {
 func NewNameServer(cfg NameServerConfig) (*NameServer, error) { return newNameServer(cfg, wiring{}) }
 
 func newNameServer(cfg NameServerConfig, w wiring) (*NameServer, error) {
-	cfg.Name = cmp.Or(cfg.Name, "ns-0")
-	p := configErrors{what: "NameServerConfig"}
-	cfg.Timings.validate(&p)
-	checkAddr(&p, "Addr", cfg.Addr)
-	absolute(&p, "Dir", &cfg.Dir)
-	cfg.UpdatableKeys = checkUpdatable(&p, cfg.UpdatableKeys, namesrv.UpdatableKeys())
-	cfg.ACL = checkAccess(&p, cfg.ACL, &cfg.Credentials, cfg.NotifyMinBrokerID)
-	if cfg.Transport == nil {
-		p.add("Transport is nil: use pocketmq.InMemory() or pocketmq.TCP(host)")
-	}
-	if err := p.err(); err != nil {
+	if err := cfg.check(); err != nil {
 		return nil, err
 	}
 	cfg.Timings = cfg.Timings.withDefaults()
@@ -72,7 +65,8 @@ func newNameServer(cfg NameServerConfig, w wiring) (*NameServer, error) {
 // corrupt, the error names the files and the remedy.
 func (s *NameServer) Start(ctx context.Context) error {
 	return s.life.Start(ctx, func(ctx context.Context) error {
-		accounts, err := access.Open(s.wire.sharing(ctx), s.cfg.ACL, "")
+		options := startopt.Of(ctx)
+		accounts, err := access.Open(s.wire.sharedAccounts(options), s.cfg.ACL, "")
 		if err != nil {
 			return err
 		}
@@ -91,7 +85,7 @@ func (s *NameServer) Start(ctx context.Context) error {
 			ListFile: listFile, Embedded: s.wire.hasGroup, AwaitReady: s.wire.inCluster, Strict: s.wire.strict,
 			Faults: s.wire.faults, Log: events.withRisks(s.log), Closing: s.wire.closing,
 			Transport: access.Transport(s.cfg.Transport, s.cfg.Credentials, policy), Access: policy,
-			Events: events,
+			Events: events, Exclusive: options.DropIn != nil,
 		})
 		if err != nil {
 			_ = s.ownEvents.close() // the start's error matters more

@@ -1,9 +1,11 @@
 package pocketmq
 
 import (
+	"cmp"
 	"log/slog"
 
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/namesrv"
 )
 
 // NameServerConfig configures a NameServer. NewNameServer copies it.
@@ -42,4 +44,19 @@ type NameServerConfig struct {
 	Timings   Timings
 	Logger    *slog.Logger // nil = silent
 	OnEvent   func(Event)  // nil = none
+}
+
+// check fills in the defaults, and reports all violations.
+func (cfg *NameServerConfig) check() error {
+	cfg.Name = cmp.Or(cfg.Name, "ns-0")
+	p := configErrors{what: "NameServerConfig"}
+	cfg.Timings.validate(&p)
+	checkAddr(&p, "Addr", cfg.Addr)
+	absolute(&p, "Dir", &cfg.Dir)
+	cfg.UpdatableKeys = checkUpdatable(&p, cfg.UpdatableKeys, namesrv.UpdatableKeys())
+	cfg.ACL = checkAccess(&p, cfg.ACL, &cfg.Credentials, cfg.NotifyMinBrokerID)
+	if cfg.Transport == nil {
+		p.add("Transport is nil: use pocketmq.InMemory() or pocketmq.TCP(host)")
+	}
+	return p.err()
 }

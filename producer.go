@@ -15,6 +15,8 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
+// internal/client/produce does the work: start at its doc.go. The config is in producer_config.go.
+
 // Producer sends messages. Safe for concurrent use. Java: DefaultMQProducer.
 //
 // SendTo, SendSelect and messages with a ShardingKey retry the same queue. Other sends
@@ -28,41 +30,11 @@ type Producer struct{ impl produce.Producer }
 func NewProducer(cfg ProducerConfig) (*Producer, error) { return newProducer(cfg, nil) }
 
 func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
-	p := configErrors{what: "ProducerConfig"}
-	switch {
-	case cfg.Group != "":
-	case cfg.CheckTransaction != nil:
-		cfg.Group = defaultTransactionGroup
-	default:
-		cfg.Group = defaultProducerGroup
-	}
-	checkIdentity(&p, cfg.Group, cfg.ClientIP, cfg.InstanceName)
-	cfg.NameServers = checkConnection(&p, cfg.NameServers, cfg.Transport)
-	checkTenant(&p, cfg.Credentials, cfg.Namespace)
 	var electionWait time.Duration
 	if t := cfg.Timings.withDefaults(); cfg.SendTimeout == 0 {
 		electionWait = min(t.LeaseExpire+2*t.LeaseRenew, maxInterval)
 	}
-	positive(&p, "SendTimeout", &cfg.SendTimeout, defaultSendTimeout)
-	nonNegative(&p, "AttemptTimeout", cfg.AttemptTimeout)
-	orNone(&p, "Retries", &cfg.Retries, defaultRetries)
-	if cfg.Retries > maxRetries {
-		p.add("Retries is %d, must be at most %d", cfg.Retries, maxRetries)
-	}
-	orNone(&p, "CompressOver", &cfg.CompressOver, defaultCompressOver)
-	if cfg.Compression < Zlib || cfg.Compression > Zstd {
-		p.add("Compression is %d: use Zlib, LZ4 or Zstd", cfg.Compression)
-	}
-	positive(&p, "MaxMessageSize", &cfg.MaxMessageSize, defaultMaxMessageSize)
-	positive(&p, "DefaultTopicQueues", &cfg.DefaultTopicQueues, defaultClientQueues)
-	positive(&p, "MaxInFlight", &cfg.MaxInFlight, defaultMaxInFlight)
-	positive(&p, "MaxInFlightBytes", &cfg.MaxInFlightBytes, defaultMaxInFlightBytes)
-	if i := slices.IndexFunc(cfg.Interceptors, func(f SendInterceptor) bool { return f == nil }); i >= 0 {
-		p.add("Interceptors[%d] is nil", i)
-	}
-	p.check("Fault", cfg.Fault.Validate())
-	cfg.Timings.validate(&p)
-	if err := p.err(); err != nil {
+	if err := cfg.check(); err != nil {
 		return nil, err
 	}
 	id := newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName)

@@ -3,6 +3,7 @@ package pocketmq
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
@@ -90,4 +91,39 @@ func orNone(p *configErrors, field string, n *int, def int) {
 	case *n < -1:
 		p.add("%s is %d, must be positive, 0 (= %d) or -1 (none)", field, *n, def)
 	}
+}
+
+// check fills in the defaults, and reports all violations.
+func (cfg *ProducerConfig) check() error {
+	p := configErrors{what: "ProducerConfig"}
+	switch {
+	case cfg.Group != "":
+	case cfg.CheckTransaction != nil:
+		cfg.Group = defaultTransactionGroup
+	default:
+		cfg.Group = defaultProducerGroup
+	}
+	checkIdentity(&p, cfg.Group, cfg.ClientIP, cfg.InstanceName)
+	cfg.NameServers = checkConnection(&p, cfg.NameServers, cfg.Transport)
+	checkTenant(&p, cfg.Credentials, cfg.Namespace)
+	positive(&p, "SendTimeout", &cfg.SendTimeout, defaultSendTimeout)
+	nonNegative(&p, "AttemptTimeout", cfg.AttemptTimeout)
+	orNone(&p, "Retries", &cfg.Retries, defaultRetries)
+	if cfg.Retries > maxRetries {
+		p.add("Retries is %d, must be at most %d", cfg.Retries, maxRetries)
+	}
+	orNone(&p, "CompressOver", &cfg.CompressOver, defaultCompressOver)
+	if cfg.Compression < Zlib || cfg.Compression > Zstd {
+		p.add("Compression is %d: use Zlib, LZ4 or Zstd", cfg.Compression)
+	}
+	positive(&p, "MaxMessageSize", &cfg.MaxMessageSize, defaultMaxMessageSize)
+	positive(&p, "DefaultTopicQueues", &cfg.DefaultTopicQueues, defaultClientQueues)
+	positive(&p, "MaxInFlight", &cfg.MaxInFlight, defaultMaxInFlight)
+	positive(&p, "MaxInFlightBytes", &cfg.MaxInFlightBytes, defaultMaxInFlightBytes)
+	if i := slices.IndexFunc(cfg.Interceptors, func(f SendInterceptor) bool { return f == nil }); i >= 0 {
+		p.add("Interceptors[%d] is nil", i)
+	}
+	p.check("Fault", cfg.Fault.Validate())
+	cfg.Timings.validate(&p)
+	return p.err()
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/node/inprocess"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 )
 
 // Service is a server that depends on a Cluster, such as the endpoint of contrib/grpcproxy.
@@ -27,7 +27,10 @@ func (c *Cluster) StartService(ctx context.Context, start func(context.Context, 
 	s := &runningService{cfg: c.cfg, start: start}
 	s.cfg.Timings, s.life.Name = c.cfg.Timings.withDefaults(), "service"
 	s.cfg.Logger = c.warnings.Logger(c.log)
-	ctx = inprocess.WithFaults(c.wire.sharing(ctx), c.wire.faults.SelectsCode)
+	ctx = startopt.With(ctx, func(o *startopt.Options) {
+		o.Accounts = c.wire.sharedAccounts(*o)
+		o.MayHaveFault = c.wire.faults.SelectsCode
+	})
 	_, err := startClient(ctx, c, s, clusterClient{life: &s.life, service: s, close: s.close, shutdown: func(context.Context) error { return s.close() }})
 	return err
 }

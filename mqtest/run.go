@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
 	"github.com/pocketmq/pocketmq/store"
@@ -75,7 +75,11 @@ func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	var err error
 	// pprof.Do removes the label from the test's goroutine when StartCluster returns.
 	pprof.Do(t.Context(), pprof.Labels(clusterLabel, r.label), func(ctx context.Context) {
-		r.cluster, err = pocketmq.StartCluster(chaos.WithSetFlag(apache.WithCopy(ctx, &r.warnings), &r.chaosSet), cfg)
+		observed := startopt.With(ctx, func(o *startopt.Options) {
+			o.Warnings = &r.warnings
+			o.ChaosSet = &r.chaosSet
+		})
+		r.cluster, err = pocketmq.StartCluster(observed, cfg)
 	})
 	if err != nil {
 		t.Errorf("mqtest: %v", err)

@@ -19,7 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/node/inprocess"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 	"github.com/pocketmq/pocketmq/internal/transport/listen"
 )
 
@@ -174,7 +174,8 @@ func (r *Remote) account() acl.Credentials {
 }
 
 func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Server, err error) {
-	accounts, err := access.Open(ctx, cfg.Remote.ACL, "")
+	options := startopt.Of(ctx)
+	accounts, err := access.Open(options.Accounts, cfg.Remote.ACL, "")
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +198,7 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 	}
 	svc.proxy = proxy.Start(ctx, proxy.Config{
 		NameServers: nameServers, Transport: cfg.Remote.Transport, Access: accounts.Policy("", ""),
-		Credentials: cfg.Remote.account(), Policy: svc.policy, Faults: inprocess.FaultsOf(ctx), Logger: log,
+		Credentials: cfg.Remote.account(), Policy: svc.policy, MayHaveFault: options.MayHaveFault, Logger: log,
 		RouteRefresh: cmp.Or(max(t.RouteRefresh, 0), defaults.RouteRefresh), RouteRetry: cmp.Or(max(t.RouteRetry, 0), defaults.RouteRetry),
 		Heartbeat: t.ClientHeartbeat, ClientExpire: cmp.Or(t.ClientExpire, defaults.ClientExpire),
 	})

@@ -2,7 +2,6 @@ package access
 
 import (
 	"cmp"
-	"context"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,9 +10,9 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 )
 
-// ShareAccounts returns the context for the servers of serve. Their file is in the first of dirs that has
+// ShareAccounts returns the Process for the servers of serve. Their file is in the first of dirs that has
 // one, or else in the first. Empty names do not count. initial is as in Process.
-func ShareAccounts(ctx context.Context, dirs []string, initial acl.Credentials, note func(format string, args ...any)) context.Context {
+func ShareAccounts(dirs []string, initial acl.Credentials, note func(format string, args ...any)) *Process {
 	p := &Process{Dir: cmp.Or(FindAccounts(dirs), cmp.Or(dirs...)), Initial: initial, Created: func(name string) {
 		note("created the admin %q with the password of initAuthenticationUser: replace it with pocketmq account update", name)
 	}}
@@ -26,7 +25,7 @@ func ShareAccounts(ctx context.Context, dirs []string, initial acl.Credentials, 
 		}
 	}
 	p.Markers = slices.Compact(slices.Sorted(slices.Values(p.Markers)))
-	return p.Context(ctx)
+	return p
 }
 
 // FindAccounts returns the first of dirs with runtime accounts, or "".

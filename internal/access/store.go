@@ -2,7 +2,6 @@ package access
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -64,7 +63,7 @@ type Store struct {
 // accounts is immutable, as are its values.
 type accounts map[string]*account
 
-// Process makes the servers that start with its context share one Store. They start one after
+// Process makes the servers that open it share one Store. They start one after
 // another, and with the same acl.Config.
 type Process struct {
 	Dir     string          // of the file; "" = memory only
@@ -75,21 +74,13 @@ type Process struct {
 	Created func(name string) // if set, it is told when Open creates the admin of Initial
 }
 
-type processKey struct{}
-
-// Context returns ctx for the start of p's servers.
-func (p *Process) Context(ctx context.Context) context.Context {
-	return context.WithValue(ctx, processKey{}, p)
-}
-
-// Open returns the Store of ctx's Process, or else one with its file in dir. It writes nothing.
+// Open returns the Store of p or, if p is nil, one with its file in dir. It writes nothing.
 // cfg is valid. The result is nil if cfg is.
-func Open(ctx context.Context, cfg *acl.Config, dir string) (*Store, error) {
+func Open(p *Process, cfg *acl.Config, dir string) (*Store, error) {
 	if cfg == nil {
 		return nil, nil
 	}
-	p, shared := ctx.Value(processKey{}).(*Process)
-	if !shared {
+	if p == nil {
 		p = &Process{Dir: dir}
 	}
 	if p.Store != nil {

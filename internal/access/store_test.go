@@ -24,7 +24,7 @@ func rootConfig() *acl.Config {
 }
 
 func openIn(t *testing.T, dir string) *Policy {
-	s, err := Open(t.Context(), rootConfig(), dir)
+	s, err := Open(nil, rootConfig(), dir)
 	require.NoError(t, err)
 	return s.Policy("C", "b")
 }
@@ -103,10 +103,10 @@ func TestACorruptOrConflictingFileStopsTheStart(t *testing.T) {
 	dir, cfg := t.TempDir(), rootConfig()
 	require.NoError(t, change(t, openIn(t, dir), createBob()))
 	cfg.Accounts[0].AccessKey = "bob"
-	_, err := Open(t.Context(), cfg, dir)
+	_, err := Open(nil, cfg, dir)
 	assert.ErrorContains(t, err, `account "bob" is also configured`)
 	require.NoError(t, os.Truncate(filepath.Join(dir, FileName), 40))
-	_, err = Open(t.Context(), rootConfig(), dir)
+	_, err = Open(nil, rootConfig(), dir)
 	assert.ErrorContains(t, err, "restore the file from a copy")
 }
 

@@ -72,6 +72,7 @@ type Config struct {
 	Chaos     *chaos.Engine  // may be nil
 	Watch     *node.Watch    // may be nil
 	Run       *lastrun.Run   // may be nil
+	DropIn    *dropin.Server // nil unless mqbroker starts it
 	Events    Events
 	// Siblings returns the latest instance of every broker of a Cluster; nil outside one.
 	Siblings   func() []*Broker
@@ -101,7 +102,6 @@ type Broker struct {
 	listener protocol.Listener
 	addr     netip.AddrPort // in message IDs
 	route    route
-	dropIn   *dropin.Server // nil unless mqbroker has started it
 	parts
 
 	serving      atomic.Bool // all parts exist; requests are refused until then
@@ -121,8 +121,8 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		Policy: &cfg.Policy, Warnings: apache.NewWarnings(cfg.Store.Logger),
 	}
 	b := &Broker{cfg: cfg, env: env, name: env.Node(), gate: inject.Gate{Disk: cfg.Store.Disk}, mux: node.Mux{}}
-	if b.dropIn = dropin.Of(ctx); b.dropIn != nil {
-		b.cfg.Chaos, b.route.added = b.dropIn.Chaos, make(map[int]protocol.Listener)
+	if cfg.DropIn != nil {
+		b.cfg.Chaos, b.route.added = cfg.DropIn.Chaos, make(map[int]protocol.Listener)
 	}
 	b.stats = &stats.Stats{Began: time.Now()}
 	b.puts.start, b.gets.start = b.stats.Began, b.stats.Began
@@ -150,8 +150,8 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		return nil, fmt.Errorf("transport listens on %q: %w", b.listener.Addr(), err)
 	}
 	at := hostPort{b.addr.Addr().String(), int(b.addr.Port())}
-	if b.dropIn != nil {
-		at.host = b.dropIn.Host
+	if cfg.DropIn != nil {
+		at.host = cfg.DropIn.Host
 	}
 	b.route.at.Store(&at)
 	configured, _ := netip.ParseAddrPort(cfg.Addr) // "" leaves the port to the transport

@@ -70,7 +70,7 @@ func (b *Broker) settings() *settings.Table {
 	if cfg.Metadata.KeepUnconsumed {
 		keys["keepUnconsumed"] = on
 	}
-	if b.dropIn == nil {
+	if b.cfg.DropIn == nil {
 		return settings.New(b.name, "BrokerConfig", keys, cfg.UpdatableKeys)
 	}
 	maps.Copy(keys, b.routeKeys())

@@ -11,7 +11,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/namesrv/kvconfig"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -26,6 +25,7 @@ type Config struct {
 	UpdatableKeys     []string      // a subset of the function's
 	AwaitReady        bool          // requests about routes wait until Ready is called
 	Strict            bool          // apache.OldTemplate gets no route
+	Exclusive         bool          // a second broker with the name and ID of a connected one is refused
 
 	Embedded func(group string) bool // reports the broker groups of its Cluster; nil outside one
 
@@ -69,7 +69,7 @@ type Server struct {
 // Start loads the stored state and listens. ctx limits the start only.
 func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s := &Server{cfg: cfg, table: routetable.New(), mux: node.Mux{}, settings: newSettings(cfg)}
-	s.table.Exclusive = dropin.Of(ctx) != nil
+	s.table.Exclusive = cfg.Exclusive
 	if s.kv, err = openKV(cfg); err != nil {
 		return nil, err
 	}

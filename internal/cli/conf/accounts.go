@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 )
 
 const (
@@ -169,7 +170,7 @@ func (s *Settings) ShareAccounts(ctx context.Context, note func(format string, a
 	if dir := access.FindAccounts(dirs); dir != "" && s.ACL == nil {
 		note("%s has runtime accounts, but access control is off, so every client may do everything: set -acl or authenticationEnabled", dir)
 	}
-	return access.ShareAccounts(ctx, dirs, s.Process.initialUser, note)
+	return startopt.With(ctx, func(o *startopt.Options) { o.Accounts = access.ShareAccounts(dirs, s.Process.initialUser, note) })
 }
 
 // loadACL also refuses an initial user that no server would have.

@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/storeuser"
 	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -104,7 +105,7 @@ func withoutFlags(text string) string {
 // prepareScript returns the context in which the server of a script starts. For a broker it creates run.chaos.
 func (run *Servers) prepareScript(ctx context.Context, f *conf.Flags, s *conf.Settings, log *slog.Logger) context.Context {
 	if len(s.Brokers) == 0 {
-		return dropin.With(ctx, dropin.Server{})
+		return startopt.With(ctx, func(o *startopt.Options) { o.DropIn = &dropin.Server{} })
 	}
 	awaitNameServer(ctx, s.Brokers[0].Config.NameServers)
 	links := run.links
@@ -113,7 +114,7 @@ func (run *Servers) prepareScript(ctx context.Context, f *conf.Flags, s *conf.Se
 		OwnFaults:  func() bool { return false },
 		OnFault:    func(f chaos.Fault) { log.Warn("chaos injected a fault", "kind", f.Kind, "what", f.Text, "id", f.MsgID) },
 	})
-	return dropin.With(ctx, dropin.Server{Host: f.RouteHost, Chaos: run.chaos})
+	return startopt.With(ctx, func(o *startopt.Options) { o.DropIn = &dropin.Server{Host: f.RouteHost, Chaos: run.chaos} })
 }
 
 // awaitNameServer keeps the broker's ports closed for a moment while no name server listens. Fixtures

@@ -24,6 +24,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/disk/datadir"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 	"github.com/pocketmq/pocketmq/internal/text/advice"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/internal/transport/listen"
@@ -188,7 +189,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(fo
 	}
 	WarnOfSettings(s, run, note)
 	if s.AllTemporary() {
-		ctx = datadir.WithTemporary(ctx)
+		ctx = startopt.With(ctx, func(o *startopt.Options) { o.TemporaryDir = true })
 	}
 	if err = run.awaitRegistration(ctx, note); err == nil && f.Chaos.On() {
 		err = run.startChaos(ctx, f.Chaos, note)

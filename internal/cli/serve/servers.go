@@ -20,6 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/node/startopt"
 	"github.com/pocketmq/pocketmq/internal/transport/listen"
 )
 
@@ -65,7 +66,7 @@ func startServers(ctx context.Context, f *conf.Flags, s *conf.Settings, port *li
 	if f.IsScript() {
 		ctx = run.prepareScript(ctx, f, s, log)
 	}
-	ctx = datadir.WithLocks(ctx, &run.locks)
+	ctx = startopt.With(ctx, func(o *startopt.Options) { o.Locks = &run.locks })
 	if !s.AsCluster {
 		return run, run.startEach(ctx, s, dir, transport, log)
 	}

@@ -29,22 +29,6 @@ type Locks struct {
 	kept     []*vfs.DirLock
 }
 
-type locksKey struct{}
-
-// WithLocks returns a context for the start of a cluster or of brokers, which then use l.
-func WithLocks(ctx context.Context, l *Locks) context.Context {
-	return context.WithValue(ctx, locksKey{}, l)
-}
-
-// LocksOf returns the Locks of WithLocks, or new ones.
-func LocksOf(ctx context.Context) *Locks {
-	l, ok := ctx.Value(locksKey{}).(*Locks)
-	if !ok {
-		return new(Locks)
-	}
-	return l
-}
-
 // Acquire locks root, unless that is "", and the directories of brokers. After an error it holds nothing.
 //
 // Clusters with different brokers have always been able to use one root, so that is only reported as shared.

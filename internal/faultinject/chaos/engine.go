@@ -54,21 +54,6 @@ type Config struct {
 	OnFault   func(Fault)
 }
 
-type setFlagKey struct{}
-
-// WithSetFlag returns a context for pocketmq.StartCluster. That cluster sets the flag when it
-// accepts a setting, also "off".
-func WithSetFlag(ctx context.Context, flag *atomic.Bool) context.Context {
-	return context.WithValue(ctx, setFlagKey{}, flag)
-}
-
-// NoteSet sets the flag of WithSetFlag, if ctx has one.
-func NoteSet(ctx context.Context) {
-	if flag, ok := ctx.Value(setFlagKey{}).(*atomic.Bool); ok {
-		flag.Store(true)
-	}
-}
-
 // Fault is an injected fault. pocketmq.ChaosInjected documents the fields.
 type Fault struct {
 	Time                     time.Time

@@ -1,2 +1,2 @@
-// Package inprocess carries, in a context, what a service shares with the servers of its own process.
+// Package inprocess marks the dials of a service that may call the brokers of its own process directly.
 package inprocess

@@ -21,20 +21,6 @@ type Recorder struct {
 	texts []string
 }
 
-type copyKey struct{}
-
-// WithCopy returns a context for pocketmq.StartCluster. That cluster copies its warnings to r,
-// where they outlast a reset.
-func WithCopy(ctx context.Context, r *Recorder) context.Context {
-	return context.WithValue(ctx, copyKey{}, r)
-}
-
-// CopyOf returns the Recorder of WithCopy, or nil.
-func CopyOf(ctx context.Context) *Recorder {
-	r, _ := ctx.Value(copyKey{}).(*Recorder)
-	return r
-}
-
 // Logger returns a logger that records warnings, and writes everything to log.
 func (r *Recorder) Logger(log *slog.Logger) *slog.Logger {
 	return slog.New(recording{log.Handler(), r})

@@ -1,3 +1,3 @@
-// Package dropin has what only a replacement for Apache RocketMQ's container needs. The settings of
-// mqbroker and mqnamesrv travel in the context of the start, and so add no public API.
+// Package dropin has what only a replacement for Apache RocketMQ's container needs. mqbroker and
+// mqnamesrv select it through package startopt.
 package dropin

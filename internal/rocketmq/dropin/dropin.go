@@ -1,7 +1,6 @@
 package dropin
 
 import (
-	"context"
 	"errors"
 	"net/netip"
 	"regexp"
@@ -15,17 +14,6 @@ import (
 type Server struct {
 	Host  string        // in the routes, where a name is left for clients to look up
 	Chaos *chaos.Engine // may be nil
-}
-
-type key struct{}
-
-// With returns the context in which to start the server.
-func With(ctx context.Context, b Server) context.Context { return context.WithValue(ctx, key{}, &b) }
-
-// Of returns what With has added to ctx, or nil.
-func Of(ctx context.Context) *Server {
-	b, _ := ctx.Value(key{}).(*Server)
-	return b
 }
 
 // CheckHost accepts what clients could dial.

@@ -55,7 +55,8 @@ func (s *sharedAcks) close(to ackTarget, b *ackBatch) {
 // acknowledge sends alone what no batch has acknowledged, so each caller gets its own error.
 func (s *Session) acknowledge(ctx context.Context, ack protocol.Ack) (err error) {
 	cfg := &s.proxy.cfg
-	alone := cfg.Policy.CheckExpiry || cfg.Faults(protocol.CodeAckMessage) || cfg.Faults(protocol.CodeBatchAck)
+	mayHaveFault := cfg.MayHaveFault == nil || cfg.MayHaveFault(protocol.CodeAckMessage) || cfg.MayHaveFault(protocol.CodeBatchAck)
+	alone := cfg.Policy.CheckExpiry || mayHaveFault // a fault acts on single acknowledgements
 	if alone || !s.acknowledgeShared(ctx, ack) {
 		_, err = produce.CallMaster(ctx, &s.producer, ack.Receipt.BrokerName, &protocol.AckMessageRequest{Ack: ack})
 	}

@@ -42,13 +42,13 @@ var (
 
 // Config is a validated grpcproxy.Config with defaults filled in.
 type Config struct {
-	NameServers func() []string
-	Transport   protocol.Transport
-	Access      *access.Policy  // nil = no access control
-	Credentials acl.Credentials // of an administrator; zero without Access
-	Policy      Policy
-	Faults      inprocess.Faults // they act on single acknowledgements
-	Logger      *slog.Logger
+	NameServers  func() []string
+	Transport    protocol.Transport
+	Access       *access.Policy  // nil = no access control
+	Credentials  acl.Credentials // of an administrator; zero without Access
+	Policy       Policy
+	MayHaveFault func(protocol.Code) bool // see startopt.Options
+	Logger       *slog.Logger
 
 	RouteRefresh, RouteRetry, Heartbeat, ClientExpire time.Duration
 }
