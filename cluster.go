@@ -184,7 +184,9 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 		return err
 	}
 	return c.do(ctx, func(ctx context.Context) error {
-		c.wire.events, c.wire.faults, c.wire.watch = newEmitter(c.cfg.OnEvent), &inject.Faults{}, &node.Watch{}
+		c.wire.events = newEmitter(c.cfg.OnEvent)
+		c.wire.faults = &inject.Faults{}
+		c.wire.watch = &node.Watch{}
 		for i := range c.cfg.NameServers {
 			addr := entryOr(c.cfg.NameServerAddrs, int64(i), "")
 			if _, err := c.startNameServer(ctx, i, addr); err != nil {
@@ -436,7 +438,9 @@ func (c *Cluster) closeAll() error {
 	c.wire.chaos.Stop()
 	c.wire.locks.Keep()
 	c.mu.Lock()
-	members, servers, controllers := slices.Clone(c.members), slices.Clone(c.servers), maps.Clone(c.controllers)
+	members := slices.Clone(c.members)
+	servers := slices.Clone(c.servers)
+	controllers := maps.Clone(c.controllers)
 	c.mu.Unlock()
 	for _, m := range members {
 		m.disk.Slow(0)

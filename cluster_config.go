@@ -133,7 +133,9 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 // checkGroup checks one broker group, and returns a copy with absolute directories.
 func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup {
 	own := configErrors{}
-	g.Addrs, g.Dirs, g.HAAddrs = slices.Clone(g.Addrs), slices.Clone(g.Dirs), slices.Clone(g.HAAddrs)
+	g.Addrs = slices.Clone(g.Addrs)
+	g.Dirs = slices.Clone(g.Dirs)
+	g.HAAddrs = slices.Clone(g.HAAddrs)
 	for i := range g.Dirs {
 		absolute(&own, "Dirs", &g.Dirs[i])
 	}
@@ -204,11 +206,17 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 
 func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg := g.Config
-	cfg.Cluster, cfg.Name, cfg.ID, cfg.Strict, cfg.Durable = c.cfg.Name, g.Name, id, c.cfg.Strict, c.cfg.Durable
+	cfg.Cluster = c.cfg.Name
+	cfg.Name = g.Name
+	cfg.ID = id
+	cfg.Strict = c.cfg.Strict
+	cfg.Durable = c.cfg.Durable
 	cfg.Addr, cfg.HAAddr = entryOr(g.Addrs, id, ""), entryOr(g.HAAddrs, id, "")
 	cfg.Dir = c.memberDir(g, id)
 	cfg.NameServers = c.NameServerAddrs()
-	cfg.Transport, cfg.ACL, cfg.Credentials = c.transport, c.cfg.ACL, c.cfg.Credentials
+	cfg.Transport = c.transport
+	cfg.ACL = c.cfg.ACL
+	cfg.Credentials = c.cfg.Credentials
 	cfg.MaxBytes = cmp.Or(cfg.MaxBytes, c.cfg.MaxBytes)
 	cfg.Timings = cfg.Timings.over(c.cfg.Timings)
 	cfg.Logger = c.warnings.Logger(cmp.Or(cfg.Logger, c.log))

@@ -239,7 +239,9 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 	m.disk.Release() // the previous instance may have stopped while paused
 	w := c.wire
 	w.firstStart, m.first = m.first, firstStart{}
-	w.groupSize, w.disk, w.siblings = m.groupSize, &m.disk, c.listedInstances
+	w.groupSize = m.groupSize
+	w.disk = &m.disk
+	w.siblings = c.listedInstances
 	for id := int64(1); id < int64(m.groupSize) && !slices.Contains(w.newGroups, m.group); id++ {
 		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)
 	}

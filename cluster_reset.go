@@ -71,7 +71,9 @@ func (c *Cluster) Reset(ctx context.Context) error {
 // discardServers stops all servers and deletes their files. Configured name servers stay listed, for their addresses.
 func (c *Cluster) discardServers() error {
 	c.mu.Lock()
-	members, servers, controllers := slices.Clone(c.members), slices.Clone(c.servers), maps.Clone(c.controllers)
+	members := slices.Clone(c.members)
+	servers := slices.Clone(c.servers)
+	controllers := maps.Clone(c.controllers)
 	c.mu.Unlock()
 	for _, m := range members {
 		m.disk.Slow(0)
@@ -82,7 +84,9 @@ func (c *Cluster) discardServers() error {
 	// Name servers go first, or they would warn of each broker.
 	errs := []error{node.Each(servers, (*NameServer).Close), node.Each(slices.Collect(c.Brokers()), c.closeBroker)}
 	c.mu.Lock()
-	c.members, c.stored, c.servers = nil, nil, servers[:c.cfg.NameServers]
+	c.members = nil
+	c.stored = nil
+	c.servers = servers[:c.cfg.NameServers]
 	clear(c.controllers)
 	c.mu.Unlock()
 	return errors.Join(append(errs, vfs.RemoveContent(c.dir, datadir.LockName))...)

@@ -308,7 +308,9 @@ func (cfg *ConsumerConfig) checkShared(p *configErrors) {
 
 // initShared adds the settings of all kinds of consumer to e and configures c with it.
 func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *emitter, e consume.Config) {
-	group, id, t := cfg.Group, newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName).ID, cfg.Timings.withDefaults()
+	group := cfg.Group
+	id := newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName).ID
+	t := cfg.Timings.withDefaults()
 	e.Group, e.ClientID, e.Model, e.Logger = group, id, cfg.Model, events.withRisks(id, loggerOf(cfg.Logger, "client", id))
 	e.From, e.FromTime, e.FromEnd, e.Strategy = cfg.From.from, cfg.From.at, cfg.From.end, cfg.Strategy
 	e.InflateLimit, e.Namespace, e.OwnsResponses = cfg.InflateLimit, namespace.Name(cfg.Namespace), networkOf(cfg.Transport) != nil
@@ -323,9 +325,16 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	for topic, f := range cfg.Subscriptions {
 		e.Subscriptions[topic] = f.impl
 	}
-	e.Rebalance, e.RebalanceRetry, e.RouteRetry, e.OffsetPersist = t.Rebalance, t.RebalanceRetry, t.RouteRetry, t.OffsetPersist
-	e.PullSuspend, e.PullErrorDelay, e.PullExpire = t.PullSuspend, t.PullErrorDelay, t.PullExpire
-	e.LockRenew, e.LockClientLife, e.OrderlySuspend = t.LockRenew, t.LockClientLife, t.OrderlySuspend
+	e.Rebalance = t.Rebalance
+	e.RebalanceRetry = t.RebalanceRetry
+	e.RouteRetry = t.RouteRetry
+	e.OffsetPersist = t.OffsetPersist
+	e.PullSuspend = t.PullSuspend
+	e.PullErrorDelay = t.PullErrorDelay
+	e.PullExpire = t.PullExpire
+	e.LockRenew = t.LockRenew
+	e.LockClientLife = t.LockClientLife
+	e.OrderlySuspend = t.OrderlySuspend
 	e.DelayLevels = levelsOver(t.RetryLevels, t.DelayLevels)
 	e.OnRebalanced = func(r consume.Rebalanced) {
 		events.emit(id, func(b EventBase) Event { return Rebalanced{b, group, id, r.Topic, r.Before, r.After, r.Reason} })

@@ -80,7 +80,9 @@ type ConsumeInfo struct {
 
 // intercepted returns the Handler inside its interceptors.
 func (cfg *ConsumerConfig) intercepted(clientID func() string) func(context.Context, []*MessageExt) error {
-	handler, group, ns := cfg.Handler, cfg.Group, cfg.Namespace
+	handler := cfg.Handler
+	group := cfg.Group
+	ns := cfg.Namespace
 	for _, intercept := range slices.Backward(cfg.Interceptors) {
 		inner := handler
 		handler = func(ctx context.Context, msgs []*MessageExt) error {

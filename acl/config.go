@@ -62,7 +62,9 @@ func (c *Config) Clone() *Config {
 	own := &Config{Accounts: slices.Clone(c.Accounts), TrustedAddrs: slices.Clone(c.TrustedAddrs)}
 	for i := range own.Accounts {
 		a := &own.Accounts[i]
-		a.Topics, a.Groups, a.TrustedAddrs = maps.Clone(a.Topics), maps.Clone(a.Groups), slices.Clone(a.TrustedAddrs)
+		a.Topics = maps.Clone(a.Topics)
+		a.Groups = maps.Clone(a.Groups)
+		a.TrustedAddrs = slices.Clone(a.TrustedAddrs)
 	}
 	return own
 }

@@ -127,7 +127,10 @@ func syntaxError(err error, data string) error {
 
 func account(n *yaml.Node) (a Account, err error) {
 	err = mapping(n, readers{
-		"accessKey": scalar(func(text string) error { a.AccessKey = text; return nil }),
+		"accessKey": scalar(func(text string) error {
+			a.AccessKey = text
+			return nil
+		}),
 		"secretKey": scalar(func(text string) error {
 			if strings.HasPrefix(text, "${") && strings.HasSuffix(text, "}") {
 				return errors.New("variables are not expanded: write the secret key")

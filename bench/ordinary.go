@@ -40,12 +40,17 @@ func (o *orders) next() (key []string, customer int) {
 func (b *broker) context() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	stop := b.close
-	b.close = func() { cancel(); stop() }
+	b.close = func() {
+		cancel()
+		stop()
+	}
 	return ctx
 }
 
 func (b *broker) sendOrdinary(p *pocketmq.Producer, a *acks) {
-	ctx, o, properties := b.context(), newOrders(), map[string]string{"region": "eu", "source": "checkout"}
+	ctx := b.context()
+	o := newOrders()
+	properties := map[string]string{"region": "eu", "source": "checkout"}
 	message := func(body []byte) *pocketmq.Message {
 		key, customer := o.next()
 		return &pocketmq.Message{Topic: benchTopic, Body: body, Tag: "created", Keys: key, ShardingKey: o.ids[customer], Properties: properties}
@@ -70,8 +75,12 @@ func subjects() (names []string) {
 }
 
 func (b *broker) publishOrdinary(js jetstream.JetStream) {
-	ctx, o, names := b.context(), newOrders(), subjects()
-	tag, region, source := []string{"created"}, []string{"eu"}, []string{"checkout"}
+	ctx := b.context()
+	o := newOrders()
+	names := subjects()
+	tag := []string{"created"}
+	region := []string{"eu"}
+	source := []string{"checkout"}
 	message := func(body []byte) *nats.Msg {
 		key, customer := o.next()
 		return &nats.Msg{Subject: names[customer%len(names)], Data: body, Header: nats.Header{"tag": tag, "key": key, "region": region, "source": source}}

@@ -58,7 +58,9 @@ func barChart(rows []comparison, size int, r results) string {
 			x(v), top-4, bottom, bottom+16, v)
 	}
 	for i, c := range rows {
-		v, y, color := c.advantage(r.ratio(c, size)), top+i*step, "#1f62d0"
+		v := c.advantage(r.ratio(c, size))
+		y := top + i*step
+		color := "#1f62d0"
 		if v < 1 {
 			color = "#c9701a"
 		}

@@ -57,7 +57,10 @@ var systems = map[string]func(setup) (*broker, error){
 	"nats":               func(s setup) (*broker, error) { return openJetStream(s, false) },
 	"nats-tcp":           func(s setup) (*broker, error) { return openJetStream(s, true) },
 	"kfake":              openKfake, // always over TCP
-	"kfake-sync":         func(s setup) (*broker, error) { s.syncBatches = true; return openKfake(s) },
+	"kfake-sync": func(s setup) (*broker, error) {
+		s.syncBatches = true
+		return openKfake(s)
+	},
 }
 
 func names[V any](m map[string]V) string { return strings.Join(slices.Sorted(maps.Keys(m)), ", ") }
@@ -158,7 +161,10 @@ func (v variant) open(s setup) (*broker, error) {
 			_, err := c.StartConsumer(ctx, cfg)
 			return err
 		},
-		close: func() { _ = c.Close(); receivers.Wait() }, // the directory is deleted next
+		close: func() {
+			_ = c.Close()
+			receivers.Wait()
+		}, // the directory is deleted next
 	}
 	if s.ordinary {
 		b.sendOrdinary(p, &a)
@@ -217,15 +223,25 @@ func openJetStream(set setup, tcp bool) (*broker, error) {
 			_, err := js.PublishAsync(benchTopic, body, jetstream.WithStallWait(time.Minute))
 			return err
 		},
-		flush: func() error { <-js.PublishAsyncComplete(); return nil },
+		flush: func() error {
+			<-js.PublishAsyncComplete()
+			return nil
+		},
 		consume: func(group string, handle func([]byte)) error {
 			c, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: group})
 			if err == nil {
-				_, err = c.Consume(func(m jetstream.Msg) { handle(m.Data()); _ = m.Ack() }) // a lost ack only repeats it
+				_, err = c.Consume(func(m jetstream.Msg) {
+					handle(m.Data())
+					_ = m.Ack()
+				}) // a lost ack only repeats it
 			}
 			return err
 		},
-		close: func() { conn.Close(); s.Shutdown(); s.WaitForShutdown() },
+		close: func() {
+			conn.Close()
+			s.Shutdown()
+			s.WaitForShutdown()
+		},
 	}
 	if set.ordinary {
 		b.publishOrdinary(js)
@@ -288,6 +304,11 @@ func openKfake(s setup) (*broker, error) {
 			})
 			return nil
 		},
-		close: func() { stop(); readers.Wait(); p.Close(); c.Close() },
+		close: func() {
+			stop()
+			readers.Wait()
+			p.Close()
+			c.Close()
+		},
 	}, nil
 }

@@ -36,11 +36,14 @@ var workloads = map[string]workload{
 	"ordinary-async":   {"ordinary: asynchronous sends", "", 0, trial.produce},
 	"ordinary-consume": {"ordinary: consumer", "", 250_000, trial.catchUp},
 
-	"send":    {"one sender", "", 0, func(t trial) (float64, error) { return t.senders(1) }},
-	"send64":  {"64 senders", "", 0, func(t trial) (float64, error) { return t.senders(64) }},
-	"fsync":   {"64 senders, fsync", "", 0, func(t trial) (float64, error) { return t.senders(64) }},
-	"batch":   {"batches of 256", "", 0, trial.produce},
-	"async":   {"asynchronous sends", "", 0, func(t trial) (float64, error) { t.batch = nil; return t.produce() }},
+	"send":   {"one sender", "", 0, func(t trial) (float64, error) { return t.senders(1) }},
+	"send64": {"64 senders", "", 0, func(t trial) (float64, error) { return t.senders(64) }},
+	"fsync":  {"64 senders, fsync", "", 0, func(t trial) (float64, error) { return t.senders(64) }},
+	"batch":  {"batches of 256", "", 0, trial.produce},
+	"async": {"asynchronous sends", "", 0, func(t trial) (float64, error) {
+		t.batch = nil
+		return t.produce()
+	}},
 	"consume": {"send to consume", "", 0, func(t trial) (float64, error) { return t.deliver(1) }},
 	"groups":  {"to five groups", "", 0, func(t trial) (float64, error) { return t.deliver(5) }},
 	"catchup": {"reading a backlog", "", 1_000_000, trial.catchUp},
@@ -122,7 +125,10 @@ type counter struct {
 func (t trial) subscribe(groups int, handle func([]byte)) ([]counter, error) {
 	counts := make([]counter, groups)
 	for g := range counts {
-		if err := t.consume(fmt.Sprint("group", g), func(body []byte) { handle(body); counts[g].Add(1) }); err != nil {
+		if err := t.consume(fmt.Sprint("group", g), func(body []byte) {
+			handle(body)
+			counts[g].Add(1)
+		}); err != nil {
 			return nil, err
 		}
 	}

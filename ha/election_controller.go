@@ -317,7 +317,9 @@ func (c *Controller) enrol(m Message) {
 			}
 		}
 		e.Former = e.Former[max(0, len(e.Former)-maxFormer):]
-		e.Incarnation, e.Addr, e.ClientAddr = m.Incarnation, m.Addr, m.ClientAddr
+		e.Incarnation = m.Incarnation
+		e.Addr = m.Addr
+		e.ClientAddr = m.ClientAddr
 		if e.Unclean && len(c.state.Set) > 1 && slices.Contains(c.state.Set, m.From) {
 			// A smaller set is always safe, and the master will add the replica again. The
 			// last replica stays in the set, to show an operator which one it was.
@@ -331,7 +333,9 @@ func (c *Controller) enrol(m Message) {
 func (c *Controller) renew(now time.Time, m Message, out *Output) {
 	a := c.respond(out, m, "")
 	if c.isMaster(m.From, m.MasterEpoch) {
-		c.leaseFrom, c.leaseOver, c.serving = now, false, true
+		c.leaseFrom = now
+		c.leaseOver = false
+		c.serving = true
 		a.Leased = true
 	}
 }
@@ -389,7 +393,9 @@ func (c *Controller) confirmed(now time.Time, m Message, out *Output) {
 			c.entry(m.From).Unclean = false
 		}
 		// Rule 3: only now does the set become the new master alone.
-		c.state.Master, c.state.MasterEpoch, c.state.Pending = m.From, m.Epoch, NoReplica
+		c.state.Master = m.From
+		c.state.MasterEpoch = m.Epoch
+		c.state.Pending = NoReplica
 		c.state.Set = []int64{m.From}
 		c.state.SetEpoch++
 		c.since, c.left = now, false
@@ -404,7 +410,9 @@ func (c *Controller) confirmed(now time.Time, m Message, out *Output) {
 		c.respond(out, m, RefusedEpoch)
 		return
 	}
-	c.leaseFrom, c.leaseOver, c.serving = now, false, true
+	c.leaseFrom = now
+	c.leaseOver = false
+	c.serving = true
 	c.respond(out, m, "").Leased = true
 }
 
@@ -586,7 +594,10 @@ func (c *Controller) lastHeard(id int64) time.Time {
 // respond appends the response to m.
 func (c *Controller) respond(out *Output, m Message, why Refusal) *Message {
 	a := c.view(m.From)
-	a.Answers, a.Refusal, a.Incarnation, a.Stamp = m.Kind, why, m.Incarnation, m.Stamp
+	a.Answers = m.Kind
+	a.Refusal = why
+	a.Incarnation = m.Incarnation
+	a.Stamp = m.Stamp
 	out.Send = append(out.Send, a)
 	return &out.Send[len(out.Send)-1]
 }
@@ -625,7 +636,9 @@ func (c *Controller) entry(id int64) *ReplicaEntry {
 }
 
 func (s ControllerState) clone() ControllerState {
-	s.Set, s.Replicas, s.Losses = slices.Clone(s.Set), slices.Clone(s.Replicas), slices.Clone(s.Losses)
+	s.Set = slices.Clone(s.Set)
+	s.Replicas = slices.Clone(s.Replicas)
+	s.Losses = slices.Clone(s.Losses)
 	for k := range s.Replicas {
 		s.Replicas[k].Former = slices.Clone(s.Replicas[k].Former)
 	}

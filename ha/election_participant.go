@@ -192,7 +192,10 @@ func (p *Participant) step(f func(*Replica) Ready) {
 func (p *Participant) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	if p.cfg.Unstored {
-		p.step(func(r *Replica) Ready { state := r.State(); return Ready{State: &state} })
+		p.step(func(r *Replica) Ready {
+			state := r.State()
+			return Ready{State: &state}
+		})
 		p.carryOut(ctx)
 	}
 	var link sync.WaitGroup

@@ -300,7 +300,9 @@ func (r *Replica) Reported(epoch, lastEpoch, end int64) Ready {
 	r.reported = true
 	r.last = Message{LastEpoch: lastEpoch, End: end}
 	m := r.message(MessagePromised)
-	m.Epoch, m.LastEpoch, m.End = epoch, lastEpoch, end
+	m.Epoch = epoch
+	m.LastEpoch = lastEpoch
+	m.End = end
 	out.Send = append(out.Send, m)
 	return out
 }
@@ -365,7 +367,9 @@ func (r *Replica) Renounce(incarnation int64) Ready {
 	var out Ready
 	r.drop(&out)
 	r.state = NextLife(&r.state, incarnation, false)
-	r.registered, r.epoch, r.sent = false, 0, time.Time{}
+	r.registered = false
+	r.epoch = 0
+	r.sent = time.Time{}
 	r.last = Message{}
 	r.store(&out)
 	return out
@@ -381,7 +385,9 @@ func (r *Replica) Alter(c Change) (Message, bool) {
 		return Message{}, false
 	}
 	m := r.message(MessageAlter)
-	m.Epoch, m.SetEpoch, m.Set = r.epoch, c.Base, c.Set
+	m.Epoch = r.epoch
+	m.SetEpoch = c.Base
+	m.Set = c.Set
 	return m, true
 }
 
@@ -405,13 +411,18 @@ func (r *Replica) promise(m Message, out *Ready) {
 	if r.lacks(guardReport) {
 		// Mutation: read the log before fencing.
 		out.Do = append(out.Do, Action{Do: DoReport, Epoch: m.Epoch})
-		r.role, r.epoch, r.reported, r.lease = RoleNone, m.Epoch, false, time.Time{}
+		r.role = RoleNone
+		r.epoch = m.Epoch
+		r.reported = false
+		r.lease = time.Time{}
 		out.Do = append(out.Do, Action{Do: DoFence})
 		return
 	}
 	if r.lacks(guardFence) {
 		out.Do = append(out.Do, Action{Do: DoReport, Epoch: m.Epoch})
-		r.role, r.epoch, r.reported = RoleNone, m.Epoch, false
+		r.role = RoleNone
+		r.epoch = m.Epoch
+		r.reported = false
 		return
 	}
 	r.drop(out)
@@ -424,7 +435,9 @@ func (r *Replica) elected(now time.Time, m Message, out *Ready) {
 	if r.role != RoleNone || !r.reported || m.Epoch != r.epoch || m.Epoch != r.state.Seen {
 		return
 	}
-	r.role, r.step, r.former = RolePromoting, DoFence, m.ClientAddr
+	r.role = RolePromoting
+	r.step = DoFence
+	r.former = m.ClientAddr
 	r.advancePromotion(now, out)
 }
 
@@ -523,7 +536,10 @@ func (r *Replica) follow(m Message, out *Ready) {
 	}
 	r.see(m.MasterEpoch, out) // stored before the first ack under this epoch
 	r.drop(out)
-	r.role, r.epoch, r.master, r.addr = RoleSlave, m.MasterEpoch, m.Master, m.Addr
+	r.role = RoleSlave
+	r.epoch = m.MasterEpoch
+	r.master = m.Master
+	r.addr = m.Addr
 	out.Do = append(out.Do, Action{Do: DoFollow, Epoch: m.MasterEpoch, Master: m.Master, Addr: m.Addr, LossEpoch: m.LossEpoch})
 }
 
@@ -534,7 +550,11 @@ func (r *Replica) serve(out *Ready, set []Member, setEpoch int64) {
 
 // drop gives up the role and fences the replica.
 func (r *Replica) drop(out *Ready) {
-	r.role, r.master, r.addr, r.reported, r.lease = RoleNone, NoReplica, "", false, time.Time{}
+	r.role = RoleNone
+	r.master = NoReplica
+	r.addr = ""
+	r.reported = false
+	r.lease = time.Time{}
 	out.Do = append(out.Do, Action{Do: DoFence})
 }
 
@@ -571,7 +591,10 @@ func (r *Replica) message(kind MessageKind) Message {
 
 func (r *Replica) registration() Message {
 	m := r.message(MessageRegister)
-	m.Before, m.Clean, m.Addr, m.ClientAddr = r.state.Before, r.state.Clean, r.cfg.Addr, r.cfg.ClientAddr
+	m.Before = r.state.Before
+	m.Clean = r.state.Clean
+	m.Addr = r.cfg.Addr
+	m.ClientAddr = r.cfg.ClientAddr
 	m.LastEpoch, m.End = r.last.LastEpoch, r.last.End
 	m.Unelected, m.Life = r.cfg.Unelected, r.controllerIncarnation
 	return m

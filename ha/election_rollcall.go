@@ -107,7 +107,9 @@ func (c *Controller) adopt(now time.Time, m Message, out *Output) {
 	if c.lacks(guardAdopt) {
 		c.lost = c.state.Epoch
 	}
-	c.state.Epoch, c.lost, c.behind = max(c.state.Epoch, c.lost), 0, false
+	c.state.Epoch = max(c.state.Epoch, c.lost)
+	c.lost = 0
+	c.behind = false
 	c.state.Set = nil
 	for _, r := range c.takeRoll() {
 		if e := c.entry(r.From); e == nil || e.Incarnation != r.Incarnation {
@@ -136,7 +138,10 @@ func (c *Controller) allRegistered() bool {
 		_, ok := c.roll[c.cfg.First]
 		return ok
 	}
-	return !slices.ContainsFunc(c.cfg.Members, func(id int64) bool { _, ok := c.roll[id]; return !ok })
+	return !slices.ContainsFunc(c.cfg.Members, func(id int64) bool {
+		_, ok := c.roll[id]
+		return !ok
+	})
 }
 
 // Stuck returns [RefusedLost] or [RefusedBehind] if the controller can elect no master

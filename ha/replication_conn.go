@@ -184,7 +184,9 @@ func (w *wire) fill(until time.Time) error {
 		return fmt.Errorf("ha: received nothing from %s for %v: %w", w.peer(), w.silence, ErrSilent)
 	}
 	if w.r == w.w && len(w.buf) > keepBytes {
-		w.buf, w.r, w.w = nil, 0, 0
+		w.buf = nil
+		w.r = 0
+		w.w = 0
 	}
 	return errIdle
 }

@@ -317,7 +317,9 @@ func (s *InSync) Ack(now time.Time, conn ConnID, epoch, position int64) error {
 	f.acked = position
 	if position >= f.mark {
 		f.near = f.near || position >= s.confirmed || now.Sub(f.markAt) <= s.cfg.JoinWithin
-		f.caughtUp, f.mark, f.markAt = f.markAt, s.end, now
+		f.caughtUp = f.markAt
+		f.mark = s.end
+		f.markAt = now
 		f.goneAt = time.Time{}
 	}
 	if position >= s.end {
@@ -337,7 +339,9 @@ func (s *InSync) timeAck(now time.Time, f *slave) {
 	case now.Sub(f.markAt) <= cmp.Or(f.within, s.cfg.AckWithin):
 		f.within = 0
 		if !f.lateSince.IsZero() {
-			f.lateSince, f.notBefore, f.slow = time.Time{}, time.Time{}, false
+			f.lateSince = time.Time{}
+			f.notBefore = time.Time{}
+			f.slow = false
 		}
 	case f.lateSince.IsZero():
 		f.lateSince = f.markAt
@@ -614,7 +618,9 @@ func (s *InSync) review(now time.Time) {
 		if s.asked == nil || s.cfg.Controlled {
 			break
 		}
-		s.set, s.setEpoch, s.asked = s.asked.Set, s.setEpoch+1, nil
+		s.set = s.asked.Set
+		s.setEpoch = s.setEpoch + 1
+		s.asked = nil
 		s.recount()
 	}
 	s.note()

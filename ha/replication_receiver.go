@@ -258,7 +258,10 @@ func (f *follower) run(ctx context.Context) error {
 	r := f.r
 	r.mu.Lock()
 	r.status.Connected, r.status.Addr, r.status.MasterID, r.status.Epoch = true, f.wire.peer(), f.master.id, f.master.epoch
-	r.status.Since, r.status.MasterEnd, r.status.Confirmed, r.status.Err = time.Now(), f.master.end, f.master.confirmed, nil
+	r.status.Since = time.Now()
+	r.status.MasterEnd = f.master.end
+	r.status.Confirmed = f.master.confirmed
+	r.status.Err = nil
 	r.mu.Unlock()
 	r.cfg.OnEvent(MasterConnected{ID: f.master.id, Addr: f.wire.peer(), Epoch: f.master.epoch, Position: f.end})
 	for {

@@ -216,7 +216,9 @@ func sumOf(l Log, position int64) (sum uint32, ok bool, err error) {
 // previous connection.
 func (p *sender) join(a *masterHello) error {
 	s := p.s
-	p.next, p.restarts, p.sums = max(a.keep+1, a.begin), a.begin > 0, a.sums
+	p.next = max(a.keep+1, a.begin)
+	p.restarts = a.begin > 0
+	p.sums = a.sums
 	var older *sender
 	now := time.Now()
 	s.mu.Lock()

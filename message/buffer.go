@@ -49,7 +49,10 @@ func (b *ExtBuffer) Decode(c *Codec, rec []byte, brokerName, topic string) (*Ext
 		d.text.Reset()
 		d.text.Grow(max(n, textChunk))
 	}
-	d.codec, d.brokerName, d.topic, e.Properties = c, brokerName, topic, e.properties
+	d.codec = c
+	d.brokerName = brokerName
+	d.topic = topic
+	e.Properties = e.properties
 	if err := d.decode(&e.keyedExt, v, &at); err != nil {
 		return nil, err
 	}

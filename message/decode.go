@@ -126,7 +126,9 @@ func textSize(v View, at *places) int {
 
 // decode fills keyed from a parsed record. It copies the body unless the caller has set it.
 func (d *decoder) decode(keyed *keyedExt, v View, at *places) (err error) {
-	e, brokerName, topic := &keyed.Ext, d.brokerName, d.topic
+	e := &keyed.Ext
+	brokerName := d.brokerName
+	topic := d.topic
 	e.SysFlag = v.SysFlag()
 	body := v[at.body:at.bodyEnd]
 	if e.SysFlag&FlagCompressed != 0 {
@@ -149,7 +151,9 @@ func (d *decoder) decode(keyed *keyedExt, v View, at *places) (err error) {
 	e.QueueOffset = v.QueueOffset()
 	if IsLightQueue(topic) {
 		if offset, ok := v.LightOffset(topic); ok {
-			e.Queue.Topic, e.Queue.QueueID, e.QueueOffset = topic, 0, offset
+			e.Queue.Topic = topic
+			e.Queue.QueueID = 0
+			e.QueueOffset = offset
 		}
 	}
 	e.CommitLogOffset = v.Position()

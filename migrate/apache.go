@@ -200,7 +200,9 @@ func (b *broker) invisible(ctx context.Context, f func(group string, q message.Q
 	if queues == 0 || !b.hasTimers() {
 		return nil
 	}
-	all, since, revive := make(deliveries), time.Now().Add(-maxLateness), revivePrefix+b.cluster
+	all := make(deliveries)
+	since := time.Now().Add(-maxLateness)
+	revive := revivePrefix + b.cluster
 	if err := (queue{b, wheelTopic, 0}).scan(ctx, 0, func(rec record) error {
 		if rec.property(message.PropRealTopic) != revive || wheelDue(rec) < since.UnixMilli() {
 			return nil

@@ -223,7 +223,10 @@ func (m *migration) writeGroup(ctx context.Context, b *broker, name string) erro
 	g := m.groups[name]
 	c := g.config
 	c.Records = nil // see putRecords
-	c.Name, c.RequestModes, c.Subscribed.Topics, c.Attributes = b.ns.Wrap(name), nil, nil, make(map[string]string)
+	c.Name = b.ns.Wrap(name)
+	c.RequestModes = nil
+	c.Subscribed.Topics = nil
+	c.Attributes = make(map[string]string)
 	for _, topic := range g.config.Subscribed.Topics {
 		c.Subscribed.Topics = append(c.Subscribed.Topics, b.ns.Wrap(m.source.plainNames(message.PropRetryTopic, topic)))
 	}

@@ -177,7 +177,9 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 	if err != nil {
 		return err
 	}
-	to, isNew, born := im.choose(l, queues), im.NewIDs || l.ID == "", l.Born
+	to := im.choose(l, queues)
+	isNew := im.NewIDs || l.ID == ""
+	born := l.Born
 	if im.NewIDs || born.IsZero() {
 		l.Born.Time = time.Now()
 	}

@@ -78,7 +78,9 @@ func (m *migration) compareLightBacklogs(ctx context.Context) error {
 	}
 	type key struct{ group, what string }
 	absent, passed := make(map[key]int64), make(map[key]int64)
-	unread, deleted, finished := make(map[string]int64), make(map[string]int64), int64(0)
+	unread := make(map[string]int64)
+	deleted := make(map[string]int64)
+	finished := int64(0)
 	for _, b := range m.lightBacklogs {
 		what := lightName(b.topic)
 		if len(b.marks) > 0 {

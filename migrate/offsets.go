@@ -132,7 +132,9 @@ func (m *migration) reportGroups(all []*placement) {
 		}
 		m.countGroup(p.name, 0, p.remaining+p.repeats)
 		sum := sums[p.name]
-		sum.repeats, sum.forgotten, sum.extra = sum.repeats+p.repeats, sum.forgotten+p.forgotten, sum.extra+p.extra
+		sum.repeats = sum.repeats + p.repeats
+		sum.forgotten = sum.forgotten + p.forgotten
+		sum.extra = sum.extra + p.extra
 		sum.reset, sum.ahead = sum.reset+p.reset, sum.ahead+p.ahead
 		for _, e := range p.entries[p.inWindow:] {
 			if e.failed {

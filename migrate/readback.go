@@ -189,7 +189,10 @@ func (m *migration) compareTable(topic string, ctx context.Context) error {
 		readers = append(readers, r)
 	}
 	want, got := m.tables[topic], make(table)
-	if err := merge(ctx, readers, func(_ int, rec record) error { got.put(rec); return nil }); err != nil {
+	if err := merge(ctx, readers, func(_ int, rec record) error {
+		got.put(rec)
+		return nil
+	}); err != nil {
 		return err
 	}
 	for key := range got {

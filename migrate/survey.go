@@ -100,7 +100,9 @@ func (m *migration) plan(ctx context.Context) error {
 	if err := each(ctx, all, func(s *surveyed, ctx context.Context) error { return s.read(ctx, m.timers, m.tally) }); err != nil {
 		return err
 	}
-	byTopic, hasOwn, hasLost := make(map[string][]*held), make(map[string]bool), make(map[string]bool)
+	byTopic := make(map[string][]*held)
+	hasOwn := make(map[string]bool)
+	hasLost := make(map[string]bool)
 	for _, s := range all {
 		byTopic[s.topic] = append(byTopic[s.topic], s.found...)
 		hasOwn[s.topic], hasLost[s.topic] = hasOwn[s.topic] || s.hasOwn, hasLost[s.topic] || s.lost > 0
@@ -177,7 +179,11 @@ func (s *stream) resume(ctx context.Context, candidates []*held) (err error) {
 			return err
 		}
 		if score > best || score == best && h.token == s.token && !s.copied.covers(h.copied.Last) {
-			best, s.to, s.token, s.copied, s.gaps.ranges = score, h.to, h.token, h.copied, h.gaps
+			best = score
+			s.to = h.to
+			s.token = h.token
+			s.copied = h.copied
+			s.gaps.ranges = h.gaps
 			maps.Copy(s.lightNames, h.light)
 		}
 	}

@@ -35,7 +35,10 @@ func (t *tally) restart() {
 	for _, c := range t.topics {
 		c.Messages, c.Scheduled = Count{Copied: c.Messages.Copied}, Count{Copied: c.Scheduled.Copied}
 	}
-	t.groups, t.missing, t.warnings, t.named = make(map[string]*GroupCounts), make(map[string]bool), make(map[string]bool), 0
+	t.groups = make(map[string]*GroupCounts)
+	t.missing = make(map[string]bool)
+	t.warnings = make(map[string]bool)
+	t.named = 0
 	t.done.Store(0)
 	t.total.Store(0)
 }
@@ -52,7 +55,9 @@ func (t *tally) advance(n int64) {
 }
 
 func (c *Count) add(o Count) {
-	c.Source, c.Target, c.Copied = c.Source+o.Source, c.Target+o.Target, c.Copied+o.Copied
+	c.Source = c.Source + o.Source
+	c.Target = c.Target + o.Target
+	c.Copied = c.Copied + o.Copied
 }
 
 func (t *tally) count(topic string, messages, scheduled Count) {

@@ -63,7 +63,9 @@ func (t *timers) firedAtSource(rec record, o origin, q queue) bool {
 	}
 	known := t.atTarget[id]
 	if known != nil {
-		known.atSource, known.queue, known.offset = true, q, rec.offset
+		known.atSource = true
+		known.queue = q
+		known.offset = rec.offset
 	}
 	return known != nil
 }

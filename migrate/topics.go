@@ -66,7 +66,10 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 		want := have
 		if !exists {
 			want = like
-			want.ReadQueues, want.WriteQueues, want.Perm, want.Attributes = 0, 0, like.Perm|readWrite, ""
+			want.ReadQueues = 0
+			want.WriteQueues = 0
+			want.Perm = like.Perm | readWrite
+			want.Attributes = ""
 		}
 		if counts[i] > want.ReadQueues {
 			want.ReadQueues, want.WriteQueues = counts[i], max(counts[i], want.WriteQueues)
@@ -196,7 +199,9 @@ func (m *migration) layOut(ctx context.Context, topic string) error {
 	n, writable := 0, 0
 	for _, b := range m.source.brokers {
 		c, ok := b.topics[topic]
-		perBroker, n, writable = append(perBroker, c.ReadQueues), n+c.ReadQueues, writable+c.WriteQueues
+		perBroker = append(perBroker, c.ReadQueues)
+		n = n + c.ReadQueues
+		writable = writable + c.WriteQueues
 		if ok && like.Name == "" {
 			like = c
 			if !b.apache || !b.isVersion5() {

@@ -64,7 +64,9 @@ func (w *writer) flush(ctx context.Context) error {
 	w.batch, w.lines = w.batch[:0], w.lines[:0]
 	if n > 1 {
 		out := w.head
-		out.flag, out.body, out.properties = 0, batch, nil
+		out.flag = 0
+		out.body = batch
+		out.properties = nil
 		if w.to.current {
 			out.properties = message.AppendProperty(nil, message.PropBornTimestamp, "items")
 		}
@@ -75,7 +77,9 @@ func (w *writer) flush(ctx context.Context) error {
 	rest := batch
 	for item := range message.BatchItems(batch) { // one by one, so that only the faulty ones are missing
 		out := w.head
-		out.flag, out.body, out.properties = item.Flag, item.Body, item.Properties
+		out.flag = item.Flag
+		out.body = item.Body
+		out.properties = item.Properties
 		out.line, lines = lines[0], lines[1:]
 		if w.to.current {
 			out.born, rest = int64(binary.BigEndian.Uint64(rest[4:])), rest[binary.BigEndian.Uint32(rest):]

@@ -57,6 +57,8 @@ func Fast() pocketmq.Timings {
 // strict cluster a transaction's first check comes after 6 s, as at Apache RocketMQ 5.
 func FastRetries() pocketmq.Timings {
 	t, normal := Fast(), pocketmq.DefaultTimings()
-	t.RetryLevels, t.DelayLevels, t.TransactionImmunity = t.DelayLevels, normal.DelayLevels, normal.TransactionImmunity
+	t.RetryLevels = t.DelayLevels
+	t.DelayLevels = normal.DelayLevels
+	t.TransactionImmunity = normal.TransactionImmunity
 	return t
 }

@@ -87,7 +87,10 @@ func (r Receipt) String() string {
 
 // Changed returns the receipt that replaces r after a ChangeInvisibleTimeRequest.
 func (r Receipt) Changed(c *ChangeInvisibleTimeResponse) Receipt {
-	r.StartOffset, r.PopTime, r.Invisible, r.ReviveQueueID = r.Offset, c.PopTime, c.Invisible, c.ReviveQueueID
+	r.StartOffset = r.Offset
+	r.PopTime = c.PopTime
+	r.Invisible = c.Invisible
+	r.ReviveQueueID = c.ReviveQueueID
 	return r
 }
 

@@ -39,7 +39,9 @@ func (s machineRoom) Allocate(group, self string, queues []message.Queue, member
 		counting++
 	}
 	size, extra := counting/len(members), counting%len(members)
-	from, till, one := i*size, (i+1)*size, -1
+	from := i * size
+	till := (i + 1) * size
+	one := -1
 	if i < extra {
 		one = len(members)*size + i
 	}

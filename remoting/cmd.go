@@ -140,7 +140,9 @@ const (
 // of a receiving client, or LanguageUnknown.
 func (c *command[Q, R]) encode(f *Frame, req protocol.Request, to Language) *Frame {
 	q := req.(Q)
-	f.Code, f.Language, f.Version = int32(c.codes[0]), LanguageGo, Version
+	f.Code = int32(c.codes[0])
+	f.Language = LanguageGo
+	f.Version = Version
 	c.encodeRequest(q, f)
 	if c.adapt != nil {
 		c.adapt(to, q, f)
@@ -242,7 +244,11 @@ func responseTo(req *Frame) *Frame { return new(Frame).initResponse(req) }
 
 // initResponse is responseTo for an existing empty frame.
 func (f *Frame) initResponse(req *Frame) *Frame {
-	f.Flag, f.Opaque, f.Serialize, f.Language, f.Version = FlagResponse, req.Opaque, req.Serialize, LanguageGo, Version
+	f.Flag = FlagResponse
+	f.Opaque = req.Opaque
+	f.Serialize = req.Serialize
+	f.Language = LanguageGo
+	f.Version = Version
 	return f
 }
 

@@ -154,6 +154,8 @@ func subscription(o object, s *protocol.Subscription) {
 	o.text("topic", &s.Topic)
 	decoded(o.b, &s.ExpressionType, cmp.Or(s.ExpressionType, protocol.ExpressionTag))
 	if byClass { // no broker runs such a filter, so it matches everything
-		s.Expression, s.Tags, s.Codes = "*", nil, nil
+		s.Expression = "*"
+		s.Tags = nil
+		s.Codes = nil
 	}
 }

@@ -38,7 +38,9 @@ func directOf(conn net.Conn) nonblocking {
 }
 
 func (d *direct) write(b []byte) (int, error) {
-	d.b, d.n, d.err = b, 0, nil
+	d.b = b
+	d.n = 0
+	d.err = nil
 	err := d.raw.Write(d.try)
 	d.b = nil
 	err = cmp.Or(err, d.err)

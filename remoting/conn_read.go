@@ -69,7 +69,9 @@ func (l *link) read(f *Frame, err error) {
 			taken.release()
 		} else if f.Response() {
 			if l.backlog != nil && len(f.Body) > maxBodyText { // a server has slots for requests, not for responses
-				f.Code, f.Ext, f.Body = int32(protocol.SystemError), nil, nil
+				f.Code = int32(protocol.SystemError)
+				f.Ext = nil
+				f.Body = nil
 				f.Remark = fmt.Sprintf("the client's response exceeds the limit of %d bytes", maxBodyText)
 			}
 			taken.release()

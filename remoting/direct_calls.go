@@ -62,7 +62,10 @@ func (s *session) serveDirect(ctx context.Context, cmd codec, f *Frame) (respons
 	if t.slot == slotFull || t.slot == slotBusy {
 		return nil, false
 	}
-	defer func() { s.calls.leave(&t); <-s.calls.slots }()
+	defer func() {
+		s.calls.leave(&t)
+		<-s.calls.slots
+	}()
 	s.direct.mu.Lock()
 	if served = !s.direct.ended && s.link.alive() && !s.link.leaving.Load(); served {
 		s.calls.done.Add(1)

@@ -58,7 +58,10 @@ func (s *security) handshake(l *link) (from netip.AddrPort, err error) {
 		return from, errGRPC
 	}
 	if s.proxy && (first[0] == proxyText[0] || first[0] == proxyBinary[0]) {
-		if err := l.within(handshakeLimit, func() error { from, err = readProxy(l.in); return err }); err != nil {
+		if err := l.within(handshakeLimit, func() error {
+			from, err = readProxy(l.in)
+			return err
+		}); err != nil {
 			return from, err
 		}
 		if first, err = l.in.Peek(1); err != nil {

@@ -365,7 +365,9 @@ func (p *inlinePolicy) may() bool {
 func (p *inlinePolicy) took(d time.Duration) {
 	if p.over = max(0, p.over+d-inlineUsual); p.over > inlineMost {
 		p.again = min(2*p.again, inlineLongest)
-		p.rest, p.good, p.over = p.again, 0, 0
+		p.rest = p.again
+		p.good = 0
+		p.over = 0
 	} else {
 		p.good++
 		if p.good >= p.again {

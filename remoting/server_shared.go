@@ -86,7 +86,9 @@ func (p *sharedPort) adopt(s *session, plain service) service {
 	shared := &sharedSession{session: s, port: p}
 	s.ctx, shared.cancel = context.WithCancel(s.ctx)
 	s.link.in = bufio.NewReaderSize(idleReader{s.link}, readBuffer) // for a whole TLS hello
-	plain.begin, plain.request, plain.done = shared.begin, shared.request, shared.end
+	plain.begin = shared.begin
+	plain.request = shared.request
+	plain.done = shared.end
 	return plain
 }
 

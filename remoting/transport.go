@@ -212,7 +212,9 @@ func (t *Transport) listen(ctx context.Context, at protocol.Listen, e endpoint) 
 	if err != nil {
 		return nil, err
 	}
-	e.signatures, e.log, e.direct = at.Signatures, at.Logger, &t.direct
+	e.signatures = at.Signatures
+	e.log = at.Logger
+	e.direct = &t.direct
 	l := &remembered{serve(t.withFaults(b, at, linkfault.Requests), b.advertised, e, t.commands, t.secure, t.limits()), t, b.at}
 	if t.vips != nil && e.kind == toBroker {
 		return t.addVIP(ctx, l, at, e), nil

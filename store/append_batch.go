@@ -171,12 +171,20 @@ func (b *Batch) Bytes() int { return b.bytes }
 // Reset empties the batch and keeps its memory.
 func (b *Batch) Reset() {
 	b.topic, b.queue = "", nil
-	b.buf, b.records, b.hashes = b.buf[:0], b.records[:0], b.hashes[:0]
-	b.bytes, b.silent, b.drop = 0, 0, false
-	b.format, b.counter, b.number = 0, nil, 0
+	b.buf = b.buf[:0]
+	b.records = b.records[:0]
+	b.hashes = b.hashes[:0]
+	b.bytes = 0
+	b.silent = 0
+	b.drop = false
+	b.format = 0
+	b.counter = nil
+	b.number = 0
 	b.remeasured = false
 	clear(b.light)
-	b.light, b.compacts, b.rolls = b.light[:0], nil, false
+	b.light = b.light[:0]
+	b.compacts = nil
+	b.rolls = false
 }
 
 // recycle releases the memory for the next batch.

@@ -117,7 +117,11 @@ func (s *Store) drop(ctx context.Context, topic string, end int64, sync bool) er
 		return nil
 	}
 	b := s.NewBatch()
-	b.drop, b.dropEnd, b.topic, b.queueID, b.silent = true, end, topic, 0, 1
+	b.drop = true
+	b.dropEnd = end
+	b.topic = topic
+	b.queueID = 0
+	b.silent = 1
 	b.buf = appendDrop(append(b.buf, make([]byte, commitlog.Headroom)...), topic)
 	b.bytes = len(b.buf) - commitlog.Headroom
 	b.records = append(b.records, batchRecord{at: commitlog.Headroom, size: b.bytes, silent: true})

@@ -95,7 +95,9 @@ func (c *checkpointer) write(clean bool) error {
 	covered := cp.position
 	queues := c.queues.All()
 	if c.health.stale.Load() {
-		cp.position, cp.index, queues = 0, keyindex.State{}, nil
+		cp.position = 0
+		cp.index = keyindex.State{}
+		queues = nil
 	}
 	if cp.position > 0 && max(c.dispatcher.dropped.Load(), c.dispatcher.compactedAt.Load()) > cp.position { // checked after the queues were read
 		return errCheckpointEarly

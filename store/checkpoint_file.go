@@ -232,7 +232,9 @@ func loadCheckpoint(dir string) (*checkpoint, error) {
 
 // writeWithoutQueues writes a checkpoint that has cp's facts about the log, but no queues or key index.
 func writeWithoutQueues(f *os.File, cp checkpoint) error {
-	cp.clean, cp.position, cp.queues = false, 0, nil
+	cp.clean = false
+	cp.position = 0
+	cp.queues = nil
 	w := newCheckpointWriter(f)
 	if err := w.start(&cp, 0); err != nil {
 		return err

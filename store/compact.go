@@ -244,7 +244,10 @@ func (c *compactionRun) copy(ctx context.Context, kept []candidate) (int, error)
 
 func (c *compactionRun) newBatch() *Batch {
 	b := c.appender.newBatch()
-	b.topic, b.queueID, b.compacts, b.format = c.Queue.Topic, int32(c.Queue.ID), c.q, stateFormat
+	b.topic = c.Queue.Topic
+	b.queueID = int32(c.Queue.ID)
+	b.compacts = c.q
+	b.format = stateFormat
 	b.rolls = !c.carries
 	if c.carries {
 		b.format = carryFormat

@@ -263,7 +263,9 @@ func (c *carrier) copy(e need, upTo int64) (floor int64, err error) {
 func (c *carrier) sweep(q *consumequeue.Queue, w consumequeue.Sweep) error {
 	part, _ := q.SparseFrom(0, 0)
 	w.Floor = max(w.Floor, part.End) // a replay may lack the earlier sweeps
-	w.Key, w.Carries, c.swept = q.Key, true, true
+	w.Key = q.Key
+	w.Carries = true
+	c.swept = true
 	return c.runFor(q).sweep(c.ctx, w)
 }
 

@@ -32,7 +32,9 @@ func (u *unfreed) deleted(bytes int64, now time.Time) {
 		u.nextTest = now.Add(u.pause)
 		u.pause *= testBackoff
 	case u.bytes == 0:
-		u.bytes, u.lowest, u.since = bytes, u.capacity, now
+		u.bytes = bytes
+		u.lowest = u.capacity
+		u.since = now
 	default:
 		u.bytes += bytes
 	}
@@ -46,7 +48,9 @@ func (u *unfreed) measured(capacity int64, now time.Time) (stops bool) {
 	case capacity-u.lowest >= u.bytes/4: // a file system may compress
 		*u = unfreed{capacity: capacity}
 	case !u.stopped && now.Sub(u.since) >= freeDelay:
-		u.stopped, u.nextTest, u.pause = true, now, 2*freeDelay
+		u.stopped = true
+		u.nextTest = now
+		u.pause = 2 * freeDelay
 		return true
 	}
 	return false

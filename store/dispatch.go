@@ -102,7 +102,9 @@ func (d *dispatcher) dispatchBatch(b *Batch) error {
 			continue
 		}
 		r.unit = consumequeue.Unit{Position: b.position + int64(i), Size: int32(rec.size), Tags: rec.tags}
-		r.silent, r.state, r.compacted = rec.silent, nil, rec.compacted
+		r.silent = rec.silent
+		r.state = nil
+		r.compacted = rec.compacted
 		if rec.state {
 			r.state = b.buf[rec.at : rec.at+rec.size]
 		}

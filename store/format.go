@@ -203,7 +203,9 @@ func (c Config) identify(sync vfs.FS) error {
 		}
 		return nil
 	}
-	theirs.Format, theirs.Stateless, theirs.CRC = mine.Format, mine.Stateless, ""
+	theirs.Format = mine.Format
+	theirs.Stateless = mine.Stateless
+	theirs.CRC = ""
 	if *theirs != mine {
 		return fmt.Errorf("store: directory %s belongs to %v, not to %v; give each broker its own directory: %w", c.Dir, *theirs, mine, ErrForeign)
 	}

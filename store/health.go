@@ -28,7 +28,9 @@ type signals struct {
 }
 
 func (g *signals) start() {
-	g.flusherWake, g.janitorWake, g.janitorStop = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})
+	g.flusherWake = make(chan struct{}, 1)
+	g.janitorWake = make(chan struct{}, 1)
+	g.janitorStop = make(chan struct{})
 }
 
 func (g *signals) wakeFlusher() { notify(g.flusherWake) }

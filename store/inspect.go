@@ -231,7 +231,9 @@ func millis(ms int64) time.Time {
 // files describes the files, and the problems in and between them.
 func (in *inspector) files() {
 	r, s := in.result, in.scan
-	r.First, r.Last, r.Synced = s.first, s.first-1, s.synced
+	r.First = s.first
+	r.Last = s.first - 1
+	r.Synced = s.synced
 	in.good = -1
 	at := s.first
 	if s.unmarked {

@@ -74,7 +74,9 @@ func (a *appender) assignLightLocked(b *Batch) {
 		added := len(rec) - r.size
 		binary.BigEndian.PutUint32(rec, uint32(len(rec)))
 		binary.BigEndian.PutUint16(rec[r.size-properties-2:], uint16(properties+added))
-		r.size, b.bytes, targets = len(rec), b.bytes+added, targets[r.light:]
+		r.size = len(rec)
+		b.bytes = b.bytes + added
+		targets = targets[r.light:]
 	}
 }
 

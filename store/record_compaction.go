@@ -151,7 +151,9 @@ func compactionSlot(path string, position int64, rec []byte) (slot, error) {
 			if n > int64(len(places)) {
 				return slot{}, commitlog.Corruptf(path, position, "the copy is for light queue %d of %d", n, len(places))
 			}
-			r.key, r.copy.Offset, r.alias = places[n-1].key, places[n-1].offset, true
+			r.key = places[n-1].key
+			r.copy.Offset = places[n-1].offset
+			r.alias = true
 		}
 		r.compacted = isCompacted(v.SysFlag(), r.key.Topic)
 		return r, nil

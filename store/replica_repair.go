@@ -51,7 +51,9 @@ func (s *Store) LostEntry(position int64) ([]byte, error) {
 			return nil, err
 		}
 		if len(units) > 0 && units[0].Position == position {
-			l.known, l.key, l.offset = true, q.Key, offset
+			l.known = true
+			l.key = q.Key
+			l.offset = offset
 			break
 		}
 	}

@@ -227,7 +227,9 @@ func (f *dataDir) hints(cp *checkpoint, lost []span) (hints []hint, exact int64)
 		}
 		v := consumequeue.View{ID: uint32(i), Base: st.Base, Blocks: st.Blocks, Tail: st.Tail, Min: st.Min}
 		if !stamped && len(v.Blocks) > 0 {
-			v.Base, v.Blocks, exact = v.TailBase(), nil, 0
+			v.Base = v.TailBase()
+			v.Blocks = nil
+			exact = 0
 		}
 		found, err := hintsOf(&v, &x, st.Key, lost)
 		if err != nil {
@@ -286,7 +288,9 @@ func hintsOf(v *consumequeue.View, x *consumequeue.Extents, key consumequeue.Key
 
 // describe simulates the plan to fill in its report.
 func (p *SalvagePlan) describe() error {
-	p.Files, p.Lost, p.Queues = []SalvagedFile{}, []PositionRange{}, []QueueGap{}
+	p.Files = []SalvagedFile{}
+	p.Lost = []PositionRange{}
+	p.Queues = []QueueGap{}
 	needed := false
 	err := p.rewriter(func(c fileChange, content []byte) error {
 		if content != nil {

@@ -281,7 +281,9 @@ func (w *rewriter) appendLost(dst []byte, first, next, room, time int64) []byte 
 	entry := func(position int64) lostRecord {
 		l := lostRecord{position: position, storeTime: time, salvaged: w.now}
 		if p, known := w.places[position]; known {
-			l.known, l.key, l.offset = true, p.key, p.offset
+			l.known = true
+			l.key = p.key
+			l.offset = p.offset
 		}
 		return l
 	}

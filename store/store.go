@@ -62,7 +62,9 @@ type base struct {
 func newStore(cfg Config, disk vfs.FS) *Store {
 	s := &Store{cfg: cfg, closeDone: make(chan struct{})}
 	s.log.Dir = filepath.Join(cfg.Dir, commitLogName)
-	s.log.FileSize, s.log.Ephemeral, s.log.Cache.Budget = cfg.FileSize, cfg.Throwaway, cfg.CacheBytes
+	s.log.FileSize = cfg.FileSize
+	s.log.Ephemeral = cfg.Throwaway
+	s.log.Cache.Budget = cfg.CacheBytes
 	s.log.Disk, s.log.Faults = disk, cfg.Disk.faults()
 	s.extents.Series = consumequeue.ExtentSeries(filepath.Join(cfg.Dir, queuesName), disk, &s.log.Handles)
 	s.index.Series = vfs.Series{Dir: filepath.Join(cfg.Dir, indexName), Magic: keyindex.Magic, FS: disk, Handles: &s.log.Handles}

@@ -67,7 +67,10 @@ func untilSignal() (ctx context.Context, stop func()) {
 		}
 		signal.Stop(signals)
 	}()
-	return ctx, func() { stopListening(); <-done }
+	return ctx, func() {
+		stopListening()
+		<-done
+	}
 }
 
 func isTerminal(f *os.File) bool {

@@ -103,7 +103,9 @@ func sendOrders(ctx context.Context, p *pocketmq.Producer) {
 		}
 		_ = p.SendAsync(ctx, m, func(*pocketmq.SendResult, error) {})
 		if n%200 == 1 {
-			m.Topic, m.Tag, m.Delay = "reminders", "review", 10*time.Minute
+			m.Topic = "reminders"
+			m.Tag = "review"
+			m.Delay = 10 * time.Minute
 			_ = p.SendAsync(ctx, m, func(*pocketmq.SendResult, error) {})
 		}
 		select {

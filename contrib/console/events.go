@@ -243,7 +243,9 @@ func (l *Events) clear() {
 	if l != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.list, l.avoided, l.limited = nil, nil, nil
+		l.list = nil
+		l.avoided = nil
+		l.limited = nil
 	}
 }
 

@@ -138,7 +138,9 @@ func (run *lessonRun) console(outer *Console) (*Console, error) {
 		return c, nil
 	}
 	cfg := outer.cfg
-	cfg.Events, cfg.Metrics, cfg.Demo = &run.events, nil, nil
+	cfg.Events = &run.events
+	cfg.Metrics = nil
+	cfg.Demo = nil
 	c, err := New(run.Cluster, cfg)
 	if err != nil {
 		return nil, err

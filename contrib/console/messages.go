@@ -186,7 +186,10 @@ func (c *Console) deadLetters(ctx context.Context, r *http.Request) (messageList
 // scheduled lists the messages that are due first.
 func (c *Console) scheduled(ctx context.Context, r *http.Request) (messageList, error) {
 	p := parameters(r, "limit", "after")
-	list, limit, after, last := messageList{Messages: []storedMessage{}}, p.limit(), p.after(), pocketmq.ScheduledMessage{}
+	list := messageList{Messages: []storedMessage{}}
+	limit := p.limit()
+	after := p.after()
+	last := pocketmq.ScheduledMessage{}
 	if p.err != nil {
 		return list, p.err
 	}

@@ -173,8 +173,13 @@ func (c *Console) overview(ctx context.Context, _ *http.Request) (overview, erro
 				s.OutByBroker = make(map[string]int64)
 			}
 			s.OutByBroker[m.Name] += g.Out.Messages
-			s.Name, s.Out, s.Lag, s.InFlight = g.Group, s.Out+g.Out.Messages, s.Lag+g.Lag, s.InFlight+g.InFlight
-			s.Retries, s.DeadLetters, s.Acked = s.Retries+g.Retries, s.DeadLetters+g.DeadLetters, s.Acked+g.Acked
+			s.Name = g.Group
+			s.Out = s.Out + g.Out.Messages
+			s.Lag = s.Lag + g.Lag
+			s.InFlight = s.InFlight + g.InFlight
+			s.Retries = s.Retries + g.Retries
+			s.DeadLetters = s.DeadLetters + g.DeadLetters
+			s.Acked = s.Acked + g.Acked
 			groups[g.Group] = s
 		}
 	}
@@ -211,7 +216,9 @@ func (c *Console) markMasters(ctx context.Context, brokers []broker) {
 		switch b := &brokers[i]; {
 		case b.Role != "master":
 		case slices.ContainsFunc(brokers, func(o broker) bool { return o.Group == b.Group && o.Role == "master" && o.Epoch > b.Epoch }):
-			b.Replaced, b.Writable, b.Problem = true, false, "another member has been elected master"
+			b.Replaced = true
+			b.Writable = false
+			b.Problem = "another member has been elected master"
 		case c.writesDisabled(ctx, b.Group):
 			b.WritesDisabled, b.Writable = true, false
 			b.Problem = cmp.Or(b.Problem, "writes are disabled: see pocketmq broker enable-writes, and the setting brokerPermission")

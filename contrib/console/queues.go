@@ -110,7 +110,10 @@ func (c *Console) queuesOf(m pocketmq.MemberStatus) []pocketmq.MessageQueue {
 
 func (c *Console) group(ctx context.Context, r *http.Request) (groupDetail, error) {
 	var st pocketmq.GroupStatus
-	if err := c.cluster.WaitGroup(ctx, r.PathValue("group"), func(s pocketmq.GroupStatus) bool { st = s; return true }); err != nil {
+	if err := c.cluster.WaitGroup(ctx, r.PathValue("group"), func(s pocketmq.GroupStatus) bool {
+		st = s
+		return true
+	}); err != nil {
 		return groupDetail{}, err
 	}
 	unknown := c.cluster.UnknownLag()[st.Name]

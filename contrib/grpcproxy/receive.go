@@ -69,8 +69,13 @@ func pushFaultsOf(language string) sdkFaults {
 func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.MessagingService_ReceiveMessageServer) error {
 	ctx, cancel := s.untilClose(stream.Context())
 	defer cancel()
-	conn, begun, held := connectionOf(ctx), false, int64(0)
-	defer func() { s.unread.Add(-held); conn.unread.Add(-held) }()
+	conn := connectionOf(ctx)
+	begun := false
+	held := int64(0)
+	defer func() {
+		s.unread.Add(-held)
+		conn.unread.Add(-held)
+	}()
 	begin := func(err error) error {
 		if begun {
 			return err

@@ -70,7 +70,9 @@ func (s *service) SendMessage(ctx context.Context, q *pb.SendMessageRequest) (*p
 				sent, err = session.Send(ctx, m)
 			}
 			if sent != nil {
-				entry.TransactionId, entry.Offset, entry.RecallHandle = m.MsgID, sent.Offset, sent.RecallHandle
+				entry.TransactionId = m.MsgID
+				entry.Offset = sent.Offset
+				entry.RecallHandle = sent.RecallHandle
 			} else {
 				failed = err
 				illegalDelay := m.Type == proxy.Delay && errors.Is(err, protocol.ErrIllegalMessage)

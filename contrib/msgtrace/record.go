@@ -80,7 +80,10 @@ func nullable(p *string) field {
 func number[N ~int | ~int64](p *N, unit N) field {
 	return field{
 		func() string { return strconv.FormatInt(int64(*p/unit), 10) },
-		func(s string) { n, _ := strconv.ParseInt(s, 10, 64); *p = N(n) * unit }, // unreadable = 0
+		func(s string) {
+			n, _ := strconv.ParseInt(s, 10, 64)
+			*p = N(n) * unit
+		}, // unreadable = 0
 	}
 }
 
@@ -92,9 +95,16 @@ func flag(p *bool) field {
 func (r *Record) fields() []field {
 	at := field{
 		func() string { return strconv.FormatInt(r.Time.UnixMilli(), 10) },
-		func(s string) { n, _ := strconv.ParseInt(s, 10, 64); r.Time = time.UnixMilli(n) },
+		func(s string) {
+			n, _ := strconv.ParseInt(s, 10, 64)
+			r.Time = time.UnixMilli(n)
+		},
 	}
-	region, group, id, keys, took := text(&r.Region), text(&r.Group), text(&r.MsgID), nullable(&r.Keys), number(&r.Took, time.Millisecond)
+	region := text(&r.Region)
+	group := text(&r.Group)
+	id := text(&r.MsgID)
+	keys := nullable(&r.Keys)
+	took := number(&r.Took, time.Millisecond)
 	stored := []field{at, region, group, text(&r.Topic), id, nullable(&r.Tag), keys, text(&r.StoreHost)}
 	switch r.Kind {
 	case Sent:

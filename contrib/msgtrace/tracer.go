@@ -179,7 +179,9 @@ func (t *Tracer) run(ctx context.Context, draining <-chan struct{}) {
 // store sends r and the records queued behind it, and returns their number. The keys of
 // the trace message are the IDs and keys of the traced ones.
 func (t *Tracer) store(ctx context.Context, r Record) int {
-	m, n, keyBytes := &pocketmq.Message{Topic: t.cfg.Topic}, 0, 0
+	m := &pocketmq.Message{Topic: t.cfg.Topic}
+	n := 0
+	keyBytes := 0
 	for ; ; r = <-t.queue {
 		n++
 		m.Body = r.appendTo(m.Body)

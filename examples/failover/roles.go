@@ -133,7 +133,9 @@ func (r *roles) master(group string) (found member, ok bool) {
 	var epoch int64
 	for _, m := range everyMember() {
 		if is := r.of(m); m.group == group && is.does == "master" && is.epoch > epoch {
-			found, epoch, ok = m, is.epoch, true
+			found = m
+			epoch = is.epoch
+			ok = true
 		}
 	}
 	return found, ok

@@ -109,7 +109,10 @@ func oneSlow(ctx context.Context, s *street) error {
 	s.print(sold)
 	if err := errors.Join(
 		s.of("off", sold, "every third message is slow, at least 10 in these 20 s", func(v sales) bool { return v.ranInto("broker-b") >= 10 }),
-		s.of("V5", sold, "a message hits b about every 2 s", func(v sales) bool { n := v.ranInto("broker-b"); return 3 <= n && n <= 10 }),
+		s.of("V5", sold, "a message hits b about every 2 s", func(v sales) bool {
+			n := v.ranInto("broker-b")
+			return 3 <= n && n <= 10
+		}),
 		s.of("V4", sold, "one slow send isolated b for 30 s", func(v sales) bool { return v.ranInto("broker-b") == 1 }),
 		s.of("Breaker", sold, "one slow send isolated b for a minute", func(v sales) bool { return v.ranInto("broker-b") == 1 }),
 	); err != nil {
@@ -143,7 +146,10 @@ func oneFails(ctx context.Context, s *street) error {
 	return errors.Join(
 		s.all(sold, "no message is lost", func(v sales) bool { return v.lost() == 0 && v.on("broker-c") == 0 }),
 		s.of("off", sold, "messages hit c in every round of the queues", func(v sales) bool { return v.ranInto("broker-c") >= 3 }),
-		s.of("V5", sold, "c is tried about every 10 s", func(v sales) bool { n := v.ranInto("broker-c"); return 1 <= n && n <= 3 }),
+		s.of("V5", sold, "c is tried about every 10 s", func(v sales) bool {
+			n := v.ranInto("broker-c")
+			return 1 <= n && n <= 3
+		}),
 		s.of("V4", sold, "c is tried once", func(v sales) bool { return v.ranInto("broker-c") == 1 }),
 		s.of("Breaker", sold, "a never gets all messages, at the price of an occasional slow or failed attempt", func(v sales) bool {
 			return v.on("broker-b") > 0 && v.ranInto("") > 5

@@ -76,7 +76,10 @@ func run(ctx context.Context, s *walk.Story, o walk.Options) error {
 		func() error { return die(ctx, team, history, mail) },
 		func() error { return tooMany(ctx, team, history) },
 		func() error { return autoCreated(ctx, team) },
-		func() error { drawn = log.Since(0); return hang(ctx, team) },
+		func() error {
+			drawn = log.Since(0)
+			return hang(ctx, team)
+		},
 		func() error { return sideBySide(s) },
 	} {
 		if err := part(); err != nil {

@@ -142,8 +142,13 @@ func judge(s *walk.Story, rows []row) error {
 		return rows[slices.IndexFunc(rows, func(r row) bool { return r.strategy.name == name })]
 	}
 	cost := func(r row) int { return r.moved[0] + r.moved[1] }
-	avg, circle, hash, nearby := of("AVG"), of("AVG_BY_CIRCLE"), of("CONSISTENT_HASH"), of("MACHINE_ROOM_NEARBY")
-	config, stick, can := of("CONFIG"), of("STICKY"), of("CANARY")
+	avg := of("AVG")
+	circle := of("AVG_BY_CIRCLE")
+	hash := of("CONSISTENT_HASH")
+	nearby := of("MACHINE_ROOM_NEARBY")
+	config := of("CONFIG")
+	stick := of("STICKY")
+	can := of("CANARY")
 	s.Line("")
 	for _, claim := range []struct {
 		holds bool

@@ -42,7 +42,10 @@ func ParseEdit(request protocol.Request) (e Edit, err error) {
 	e.code = request.Info().Code
 	switch q := request.(type) {
 	case *protocol.CreateUserRequest:
-		e.Name, e.secret, e.admin, e.disabled = q.User.Name, q.Secret, new(q.User.Admin), new(q.User.Disabled)
+		e.Name = q.User.Name
+		e.secret = q.Secret
+		e.admin = new(q.User.Admin)
+		e.disabled = new(q.User.Disabled)
 		err = cmp.Or(checkName(e.Name), checkSecret(e.secret))
 	case *protocol.UpdateUserRequest:
 		e.Name, e.secret, e.admin, e.disabled = q.Name, q.Secret, clone(q.Admin), clone(q.Disabled)
@@ -99,7 +102,9 @@ func (e Edit) apply(old *account) (*account, error) {
 		return nil, refused("%s account %q has no permissions to delete", RemarkNotFound, e.Name)
 	}
 	a := *old
-	a.secret, a.admin, a.disabled = cmp.Or(e.secret, a.secret), *cmp.Or(e.admin, &a.admin), *cmp.Or(e.disabled, &a.disabled)
+	a.secret = cmp.Or(e.secret, a.secret)
+	a.admin = *cmp.Or(e.admin, &a.admin)
+	a.disabled = *cmp.Or(e.disabled, &a.disabled)
 	a.entries = slices.DeleteFunc(slices.Clone(a.entries), func(old entry) bool {
 		return e.code == protocol.CodeDeleteACL && e.entries == nil ||
 			slices.ContainsFunc(e.entries, func(x entry) bool { return x.on == old.on && x.Default == old.Default })

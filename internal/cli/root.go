@@ -52,7 +52,9 @@ func Root(env *command.Env) *cobra.Command {
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
 			cmd.Short, cmd.Long = "print a shell completion script", "Prints a script that completes commands, flags, and the names of topics and groups."
-			cmd.Example, cmd.Args, cmd.RunE = "  pocketmq completion bash", cobra.ArbitraryArgs, command.Missing
+			cmd.Example = "  pocketmq completion bash"
+			cmd.Args = cobra.ArbitraryArgs
+			cmd.RunE = command.Missing
 		}
 	}
 	return root

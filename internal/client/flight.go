@@ -74,7 +74,9 @@ func (f *flights[T]) join(c *Client, ctx context.Context, key string, limit time
 		f.mu.Lock()
 		delete(f.m, key)
 		f.mu.Unlock()
-		fl.v, fl.err, fl.short = v, err, short
+		fl.v = v
+		fl.err = err
+		fl.short = short
 		close(fl.done)
 	}()
 	return fl, true

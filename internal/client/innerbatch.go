@@ -34,7 +34,9 @@ func SplitBatch(codec *message.Codec, batch message.View) ([]message.View, error
 	for item, err := range message.BatchItems(body) {
 		var data []byte
 		if err == nil {
-			rec.Flag, rec.Body, rec.Properties = item.Flag, item.Body, string(item.Properties)
+			rec.Flag = item.Flag
+			rec.Body = item.Body
+			rec.Properties = string(item.Properties)
 			data, err = message.AppendRecord(nil, &rec)
 		}
 		if err != nil {

@@ -93,7 +93,10 @@ func (p *pool) keep(addr string, conn protocol.Conn) bool {
 	if p.closed {
 		return false
 	}
-	p.conns.change(func(m map[string]protocol.Conn) bool { m[addr] = conn; return true })
+	p.conns.change(func(m map[string]protocol.Conn) bool {
+		m[addr] = conn
+		return true
+	})
 	return true
 }
 
@@ -123,6 +126,9 @@ func (p *pool) close() error {
 	for _, conn := range p.conns.all() {
 		errs = append(errs, conn.Close())
 	}
-	p.conns.change(func(m map[string]protocol.Conn) bool { clear(m); return true })
+	p.conns.change(func(m map[string]protocol.Conn) bool {
+		clear(m)
+		return true
+	})
 	return errors.Join(errs...)
 }

@@ -37,7 +37,9 @@ func editDistance(a, b string, limit int) int {
 		return limit + 1
 	}
 	// Rows of the optimal string alignment: two back, one back, present.
-	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	before := make([]int, len(b)+1)
+	last := make([]int, len(b)+1)
+	row := make([]int, len(b)+1)
 	for j := range last {
 		last[j] = j
 	}

@@ -32,7 +32,10 @@ func (t *turns) take(ctx context.Context, addr string) (give func(), err error) 
 	t.mu.Unlock()
 	select {
 	case w.taken <- struct{}{}:
-		return func() { <-w.taken; t.leave(addr, w) }, nil
+		return func() {
+			<-w.taken
+			t.leave(addr, w)
+		}, nil
 	case <-ctx.Done():
 		t.leave(addr, w)
 		return nil, ctx.Err()

@@ -66,7 +66,9 @@ func (s *Server) registerBroker(_ context.Context, session *node.Session, q *pro
 				risk.Unprotected())
 		}
 		if state.Cluster == "" || state.Removed || q.BrokerID == protocol.MasterID {
-			state.Cluster, state.Removed, state.CatchesUp = q.Cluster, false, q.ListDigest != ""
+			state.Cluster = q.Cluster
+			state.Removed = false
+			state.CatchesUp = q.ListDigest != ""
 		}
 	})
 	if q.ListDigest != "" && q.ListDigest != list.digest {

@@ -158,7 +158,9 @@ func (l *Lifecycle) closeAgain(first <-chan struct{}, waitAgain func() error) er
 	concurrent := !IsClosed(first)
 	<-first
 	l.mu.Lock()
-	err, started, abandoned := l.err, l.started, l.lateStop != nil
+	err := l.err
+	started := l.started
+	abandoned := l.lateStop != nil
 	l.mu.Unlock()
 	if concurrent || !errors.Is(err, protocol.ErrHandlersRunning) {
 		return err

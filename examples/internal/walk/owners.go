@@ -143,7 +143,9 @@ func membersOf(events []pocketmq.Event) []string {
 		}
 		if r.Topic != last {
 			slices.SortFunc(some, strings.Compare)
-			all, some, last = append(all, some...), nil, r.Topic
+			all = append(all, some...)
+			some = nil
+			last = r.Topic
 		}
 		if name := NameOf(r.Client); !slices.Contains(all, name) && !slices.Contains(some, name) {
 			some = append(some, name)

@@ -114,7 +114,9 @@ func (h *Handlers) getConsumeTimeSpan(ctx context.Context, _ *node.Session, q *p
 	if err != nil {
 		return nil, err
 	}
-	resp, st, scope := &protocol.GetConsumeTimeSpanResponse{}, h.Storage.Store(), h.Progress.Scope(q.Group)
+	resp := &protocol.GetConsumeTimeSpanResponse{}
+	st := h.Storage.Store()
+	scope := h.Progress.Scope(q.Group)
 	for id := range topic.ReadQueues {
 		storeTime := func(offset int64) time.Time {
 			stored, cause := st.StoreTime(q.Topic, id, offset)

@@ -220,8 +220,12 @@ func (s *Service) putTopic(ctx context.Context, q *protocol.CreateTopicRequest, 
 		return nil
 	}
 	if partial {
-		c.ReadQueues, c.WriteQueues, c.Perm = cmp.Or(c.ReadQueues, old.ReadQueues), cmp.Or(c.WriteQueues, old.WriteQueues), cmp.Or(c.Perm, old.Perm)
-		c.Order, c.SysFlag, c.MultiTag = old.Order, old.SysFlag, old.MultiTag
+		c.ReadQueues = cmp.Or(c.ReadQueues, old.ReadQueues)
+		c.WriteQueues = cmp.Or(c.WriteQueues, old.WriteQueues)
+		c.Perm = cmp.Or(c.Perm, old.Perm)
+		c.Order = old.Order
+		c.SysFlag = old.SysFlag
+		c.MultiTag = old.MultiTag
 	}
 	_, err := s.own().Handle(ctx, q)
 	if errors.Is(err, protocol.ErrIllegalOperation) && c.ReadQueues < old.ReadQueues { // the other settings must not fail with it

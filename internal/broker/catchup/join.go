@@ -141,7 +141,9 @@ func (s *Service) join(ctx context.Context) (again bool) {
 	master, _ := s.broker.Role()
 	s.followRole(master)
 	s.mu.Lock()
-	j, first, ready := s.joining, s.isNew, master && s.informed
+	j := s.joining
+	first := s.isNew
+	ready := master && s.informed
 	s.mu.Unlock()
 	if !ready {
 		return !s.saveJoining(j)

@@ -58,7 +58,10 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 		attributes, read := attributesOf(topic, sources)
 		origin := brokerlist.Origin{Attributes: attributes, Refusal: s.broker.AwaitsTables(node.NeedsSettings)} // its slave may have it as a compacted topic
 		var unread []string
-		origin.Found = slices.ContainsFunc(sources, func(src Source) bool { _, has := src.Attributes[topic]; return has })
+		origin.Found = slices.ContainsFunc(sources, func(src Source) bool {
+			_, has := src.Attributes[topic]
+			return has
+		})
 		for _, key := range s.others(list) {
 			e := list[key]
 			if e.MayHave(topic) && !slices.Contains(read, key) {

@@ -93,7 +93,9 @@ func (c *subscriptionConflicts) takeUnwarned(group string) string {
 func (c *conflict) take() (how string) {
 	if c != nil && c.grace != nil {
 		c.grace.Stop()
-		how, c.unwarned, c.grace = c.unwarned, "", nil
+		how = c.unwarned
+		c.unwarned = ""
+		c.grace = nil
 	}
 	return how
 }

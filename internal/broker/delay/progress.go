@@ -154,7 +154,9 @@ func (p *Progress) setLocked(v protocol.DataVersion, offsets map[int]int64, dele
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.version, p.offsets, p.deleted = v, offsets, deleted
+	p.version = v
+	p.offsets = offsets
+	p.deleted = deleted
 	return nil
 }
 

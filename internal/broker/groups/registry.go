@@ -283,7 +283,13 @@ func (g *Registry) joinLocked(now time.Time, sessionID uint64, s *session, clien
 	}
 	known := len(change.Joined)+len(change.Replaced) == 0
 	different := known && reg.model != c.Model
-	reg.peer, reg.remote, reg.language, reg.version, reg.grpc, reg.model, reg.last = s.peer, remote, r.Language, r.Version, s.grpc, c.Model, now
+	reg.peer = s.peer
+	reg.remote = remote
+	reg.language = r.Language
+	reg.version = r.Version
+	reg.grpc = s.grpc
+	reg.model = c.Model
+	reg.last = now
 	if reg.fingerprint != 0 && reg.fingerprint != r.Fingerprint {
 		what |= joinWanted
 	}
@@ -296,7 +302,10 @@ func (g *Registry) joinLocked(now time.Time, sessionID uint64, s *session, clien
 		if !reg.subscribed || !slices.EqualFunc(reg.subscriptions, t.subscriptions, sameSubscription) {
 			different = different || known && !(reg.subscribed && slices.EqualFunc(reg.subscriptions, t.subscriptions, sameFilter))
 			gr.subscribedBytes += t.bytes - reg.bytes
-			reg.subscriptions, reg.kind, reg.bytes, reg.subscribed = t.subscriptions, t.kind, t.bytes, true
+			reg.subscriptions = t.subscriptions
+			reg.kind = t.kind
+			reg.bytes = t.bytes
+			reg.subscribed = true
 			g.declared.Store(memberKey{name, sessionID}, Declared(reg.subscriptions))
 		}
 		next, moved := gr.view.subscribe(reg.subscriptions)

@@ -162,7 +162,9 @@ func (s *Settings) Inherit(now time.Time, configs []protocol.GroupConfig, all bo
 			if ok && !brokerlist.HasDefaults(own) {
 				c = own
 			}
-			c.RequestModes, c.Subscribed, c.Records = modes, own.Subscribed, own.Records
+			c.RequestModes = modes
+			c.Subscribed = own.Subscribed
+			c.Records = own.Records
 			tx.Put(cloneConfig(c))
 		}
 		return nil

@@ -114,7 +114,9 @@ func (s *Service) isIdle(queue string, stored store.Range, limit time.Duration) 
 // delete passes a batch through the gate again while no pop runs, and deletes it. As with
 // retention, the report precedes the deletion.
 func (s *Service) delete(ctx context.Context, parent string, limits func() map[string]time.Duration, batch []idleQueue) error {
-	st, gate, ends := s.Storage.Store(), s.LiteGate(parent), make(map[string]int64)
+	st := s.Storage.Store()
+	gate := s.LiteGate(parent)
+	ends := make(map[string]int64)
 	limit, expires := limits()[parent]
 	var lost []retain.Backlog
 	var dropped []string

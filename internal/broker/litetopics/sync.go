@@ -100,7 +100,9 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 	}
 	if settings.Parent == "" {
 		settings.Parent, settings.Wildcard = q.Topic, settings.Wildcard || q.Wildcard
-		c.Attributes, c.RequestModes, c.Subscribed = settings.Changes(c.Attributes), nil, protocol.LastSubscription{}
+		c.Attributes = settings.Changes(c.Attributes)
+		c.RequestModes = nil
+		c.Subscribed = protocol.LastSubscription{}
 		if err := s.Meta.PutGroup(c); err != nil {
 			return lite.Group{}, err
 		}
@@ -186,7 +188,9 @@ func (s *Service) release(c *change, queue string) bool {
 	claims := s.Lite.Claims(c.client.Group, queue)
 	i := slices.IndexFunc(claims, func(held subscribers.Claim) bool { return held.Key == c.client })
 	if i >= 0 {
-		c.ended, c.own, c.all = append(c.ended, claims[i]), c.own-1, c.all-1
+		c.ended = append(c.ended, claims[i])
+		c.own = c.own - 1
+		c.all = c.all - 1
 	}
 	return i >= 0
 }

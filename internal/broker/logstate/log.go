@@ -76,7 +76,9 @@ func (l *Log) Append(records ...message.Record) error {
 		return l.deliver(records)
 	}
 	for _, rec := range records {
-		list, twice, appended := []message.Record{rec}, false, func(error) {}
+		list := []message.Record{rec}
+		twice := false
+		appended := func(error) {}
 		if flag := rec.SysFlag & message.FlagTransactionMask; flag == 0 || flag == message.FlagTransactionCommit { // it enters its queue
 			twice, appended = l.Chaos.Entering(&rec, false)
 		}
@@ -113,7 +115,9 @@ func (l *Log) AppendFor(purpose store.Purpose, serves int64, records ...message.
 func (l *Log) AppendWith(opts replication.Options, records ...message.Record) error {
 	opts.Wait = replication.NoWait
 	for len(records) > 0 {
-		batch, topic, queue := l.Storage.Store().NewBatch(), records[0].Topic, records[0].QueueID
+		batch := l.Storage.Store().NewBatch()
+		topic := records[0].Topic
+		queue := records[0].QueueID
 		number := records[0].QueueOffset
 		if number != 0 {
 			counter := new(atomic.Int64)

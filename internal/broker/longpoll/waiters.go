@@ -143,7 +143,10 @@ func (s *shard) park(q queue, offset int64, match func(int64) bool) *waiter {
 		p = &waiter{wake: make(chan struct{}, 1)}
 	}
 	s.ticket++
-	p.ticket, p.parked, p.offset, p.match = s.ticket, true, offset, match
+	p.ticket = s.ticket
+	p.parked = true
+	p.offset = offset
+	p.match = match
 	if first := s.queues[q]; first == nil {
 		p.next, p.prev = p, p
 		s.queues[q] = p
@@ -166,7 +169,10 @@ func (s *shard) unlinkLocked(q queue, p *waiter, why Outcome) {
 			s.queues[q] = p.next
 		}
 	}
-	p.next, p.prev, p.parked, p.outcome = nil, nil, false, why
+	p.next = nil
+	p.prev = nil
+	p.parked = false
+	p.outcome = why
 }
 
 // leave ends the caller's own wait. If another goroutine ended it first, that outcome
@@ -295,7 +301,9 @@ func (w *Waiters) endAll(why Outcome, closes bool) {
 		var woken *waiter
 		s.mu.Lock()
 		if closes {
-			s.closed, s.free, s.nfree = true, nil, 0
+			s.closed = true
+			s.free = nil
+			s.nfree = 0
 		}
 		for q := range s.queues {
 			for p := s.queues[q]; p != nil; p = s.queues[q] {

@@ -65,7 +65,9 @@ func (m *Metadata) LogChanges() (logged bool, err error) {
 func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 	m.logging.Lock()
 	defer m.logging.Unlock()
-	records, entries, needed := []*change(nil), 0, m.replicated() || begun != finished
+	records := []*change(nil)
+	entries := 0
+	needed := m.replicated() || begun != finished
 	withRoom := func(n int) *change {
 		entries += n
 		if len(records) == 0 || entries > entriesPerRecord {
@@ -73,7 +75,9 @@ func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 		}
 		return records[len(records)-1]
 	}
-	topics, settings, moves := m.Topics.Unlogged(), m.Groups.Unlogged(), m.Offsets.Unlogged()
+	topics := m.Topics.Unlogged()
+	settings := m.Groups.Unlogged()
+	moves := m.Offsets.Unlogged()
 	guessed := m.hooks.AwaitsTables(SettingTables) != nil // whole entries would replace the slaves' intact ones, which take a snapshot afterwards
 	for _, t := range topics {
 		c := withRoom(1)

@@ -63,7 +63,9 @@ func (s *Syncer) Pending() bool { return s.pending != nil }
 
 // InstallPending installs the progress of that snapshot if its position is dispatched.
 func (s *Syncer) InstallPending(ctx context.Context) error {
-	m, got, log := s.meta, s.pending, s.meta.storage.Store().Positions()
+	m := s.meta
+	got := s.pending
+	log := s.meta.storage.Store().Positions()
 	if got == nil || got.Position > log.Dispatched {
 		return nil
 	}

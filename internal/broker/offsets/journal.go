@@ -49,7 +49,9 @@ func (c *contents) apply(record []byte) error {
 			}
 		}
 	}
-	c.Moved, c.MovedBefore, c.StateVersion = ch.Moved, ch.MovedBefore, ch.StateVersion
+	c.Moved = ch.Moved
+	c.MovedBefore = ch.MovedBefore
+	c.StateVersion = ch.StateVersion
 	return nil
 }
 
@@ -76,7 +78,9 @@ func (t *Table) encodeWhole() []byte {
 func (t *Table) encodeChange() []byte {
 	var c change
 	t.mu.RLock()
-	c.Moved, c.MovedBefore, c.StateVersion = t.moves.count, t.moves.floor, t.state
+	c.Moved = t.moves.count
+	c.MovedBefore = t.moves.floor
+	c.StateVersion = t.state
 	for at := range t.takeUnsavedLocked() {
 		offset := int64(none)
 		if cell := t.cells[at]; cell != nil {

@@ -129,7 +129,9 @@ func (t *Table) decode(data []byte, changes ...[]byte) error {
 			t.own[at] = known
 		}
 	})
-	t.moves.count, t.moves.floor, t.state = c.Moved, c.MovedBefore, c.StateVersion
+	t.moves.count = c.Moved
+	t.moves.floor = c.MovedBefore
+	t.state = c.StateVersion
 	t.waiting.Store(int64(len(t.resets)))
 	return cmp.Or(offsetsErr, resetsErr, movesErr, ownErr)
 }

@@ -254,7 +254,9 @@ func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *p
 					break
 				}
 				if !e.closed && e.popTime == q.Receipt.PopTime.UnixMilli() && s.State.accepts(&e, validAt) {
-					e.deadline, e.changed, e.suspended = deadlineAfter(now, invisible), !q.Renew, q.Suspend
+					e.deadline = deadlineAfter(now, invisible)
+					e.changed = !q.Renew
+					e.suspended = q.Suspend
 					c.leased = append(c.leased, e)
 				}
 			}

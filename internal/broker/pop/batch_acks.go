@@ -48,7 +48,9 @@ func (s *Service) closeShared(ctx context.Context, ack *protocol.Ack) *waitingAc
 	}
 	written, err := s.closeLocked(lock, acks, func(i int, err error) { calls[i].refusal = err })
 	for _, w := range calls {
-		w.done, w.written, w.err = true, written, err
+		w.done = true
+		w.written = written
+		w.err = err
 	}
 	return own
 }

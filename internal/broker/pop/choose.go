@@ -49,7 +49,9 @@ type selection struct {
 
 func (s *Service) newSelection(r *request, lanes laneSet) *selection {
 	sel := s.selections.Get().(*selection)
-	sel.room, sel.bytes, sel.lanes = r.limit, scan.MaxBytes, lanes
+	sel.room = r.limit
+	sel.bytes = scan.MaxBytes
+	sel.lanes = lanes
 	hasFailedBefore := message.IsRetryTopic(r.Topic)
 	sel.mayPrefetch = r.retries != nil && !hasFailedBefore && !s.Log.Env.Policy.NoPrefetch && !s.isFull()
 	return sel
@@ -163,7 +165,9 @@ func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, v
 	p.start = committed
 	hasManyOpen := false
 	s.State.view(p.Key, func(q *queue) {
-		p.start, p.hasEntries, q.ordered = max(committed, q.next), q.open > 0, r.ordered
+		p.start = max(committed, q.next)
+		p.hasEntries = q.open > 0
+		q.ordered = r.ordered
 		switch {
 		case p.hasEntries && q.committed() < committed: // a pull consumer has finished them
 			p.floor, p.blocked = committed, true
@@ -320,7 +324,10 @@ func (p *picked) reopen(r *request, now int64) {
 func (p *picked) leaveOut(r *request, now int64) {
 	for _, e := range p.due {
 		if e.behind && e.deadline <= now || slices.Contains(p.early, e.offset) {
-			e.deliveries, e.behind, e.suspended, e.last = e.failures(now), false, false, false
+			e.deliveries = e.failures(now)
+			e.behind = false
+			e.suspended = false
+			e.last = false
 			if r.countUntried { // RocketMQ keeps the counts of only the latest pop
 				e.deliveries = 0
 			}
@@ -379,7 +386,9 @@ func (sel *selection) add(p *picked, e entry, v message.View) {
 	if !sel.spareUsed {
 		p.messages, sel.spareUsed = sel.spare[:0], true
 	}
-	p.messages, sel.room, sel.bytes = append(p.messages, chosen{e, v, sel.count}), sel.room-1, sel.bytes-len(v)
+	p.messages = append(p.messages, chosen{e, v, sel.count})
+	sel.room = sel.room - 1
+	sel.bytes = sel.bytes - len(v)
 	sel.count++
 }
 

@@ -19,7 +19,9 @@ func (r *request) subscriber() subscribers.Key {
 // forLiteTopic returns the ordered pop of one lite topic. The caller sets its Topic.
 func (r *request) forLiteTopic() *request {
 	one := *r
-	one.Queue, one.liteClient, one.ordered = 0, "", true
+	one.Queue = 0
+	one.liteClient = ""
+	one.ordered = true
 	return &one
 }
 

@@ -73,7 +73,9 @@ func (r *request) retryLimit() int {
 func (s *Service) pop(ctx context.Context, session *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
 	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, max(q.QueueID, protocol.AllQueues)}, ordered: q.Order || q.LiteClient != ""},
 		attemptID: q.AttemptID, limit: q.MaxMessages, liteClient: q.LiteClient, countUntried: s.Log.Env.Policy.CountUntried}
-	r.fromLast, r.retries, r.endless = q.FromLast, q.MaxReconsumeTimes, q.MaxReconsumeTimes == nil && s.Log.Env.Policy.EndlessRedelivery
+	r.fromLast = q.FromLast
+	r.retries = q.MaxReconsumeTimes
+	r.endless = q.MaxReconsumeTimes == nil && s.Log.Env.Policy.EndlessRedelivery
 	r.lasting = lastrun.Lasting(ctx)
 	r.prefetch = min(max(q.Prefetch, 0), maxPrefetch)
 	if q.AttemptID == "" { // a repeated attempt finds only one lite topic again

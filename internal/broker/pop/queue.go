@@ -91,7 +91,9 @@ func (q *queue) apply(c *change, position int64) {
 		q.pulled, q.replayed = 0, false
 	}
 	if c.next > 0 {
-		q.next, q.attempt, q.position = c.next, c.attempt, position
+		q.next = c.next
+		q.attempt = c.attempt
+		q.position = position
 	}
 	for i := 0; i < len(q.entries) && q.entries[i].offset < c.floor; i++ {
 		q.close(&q.entries[i])
@@ -104,7 +106,9 @@ func (q *queue) apply(c *change, position int64) {
 		}
 	}
 	if q.open == 0 && cap(q.retries)+cap(q.lasts) <= 2*minStale { // the next pop reuses the memory
-		q.entries, q.retries, q.lasts = q.entries[:0], q.retries[:0], q.lasts[:0]
+		q.entries = q.entries[:0]
+		q.retries = q.retries[:0]
+		q.lasts = q.lasts[:0]
 	}
 	for _, e := range c.leased {
 		e.pin = cmp.Or(e.pin, position)

@@ -231,7 +231,9 @@ func (p *picked) lease(r *request, popTime, deadline int64, prefetched bool) {
 			attempts += int(m.record.ReconsumeTimes())
 		}
 		e.popTime, e.deadline, e.last = popTime, deadline, attempts > r.retryLimit()
-		e.changed, e.suspended, e.behind = false, prefetched, r.ordered && i > 0
+		e.changed = false
+		e.suspended = prefetched
+		e.behind = r.ordered && i > 0
 		e.lasting = r.lasting
 		e.counted = e.behind && r.countUntried
 		leased = append(leased, e)

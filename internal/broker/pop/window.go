@@ -77,7 +77,9 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 	if first, err := s.reread(k, entry{offset: from}); first == nil || first.Position() != w.Position {
 		return nil, err
 	}
-	now, c, next := time.Now().UnixMilli(), change{Key: k, next: w.End, attempt: neverPopped, floor: from}, int64(0)
+	now := time.Now().UnixMilli()
+	c := change{Key: k, next: w.End, attempt: neverPopped, floor: from}
+	next := int64(0)
 	open := make(map[int64]entry)
 	s.State.view(k, func(q *queue) {
 		applies = applies && (from >= q.next || from >= q.committed() && !q.replayed)

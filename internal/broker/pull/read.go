@@ -32,7 +32,9 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 		h.holdBack(ctx, session, q, &got)
 	}
 	if got.Partial && !h.Replica.Role().Master { // the consumer would miss keys that the master has
-		got.Status, got.Records, got.Next = store.GetTooSmall, nil, q.Offset
+		got.Status = store.GetTooSmall
+		got.Records = nil
+		got.Next = q.Offset
 	}
 	epoch := st.LastEpoch() // after the read, so no record has a later epoch
 	at := h.offsetOf(session, q)

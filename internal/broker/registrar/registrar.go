@@ -283,7 +283,9 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 		r.cfg.List.Receive(ctx, l.conn, resp.List)
 	}
 	r.registered.Store(&version)
-	l.acked, l.ordered, l.master = version.Counter, resp.OrderTopics, Addrs{resp.MasterAddr, resp.HAAddr}
+	l.acked = version.Counter
+	l.ordered = resp.OrderTopics
+	l.master = Addrs{resp.MasterAddr, resp.HAAddr}
 	return nil
 }
 

@@ -188,7 +188,9 @@ func (r *Replica) slaveNotAvailable() error {
 // AwaitDurable waits for everything written so far, as the flush and replication modes
 // require of a send. Its errors are wire errors.
 func (r *Replica) AwaitDurable(ctx context.Context) error {
-	role, slaves, written := r.Role(), r.slaves.Load(), r.storage.Written()
+	role := r.Role()
+	slaves := r.slaves.Load()
+	written := r.storage.Written()
 	if r.cfg.SyncFlush {
 		limited, cancel := context.WithTimeout(ctx, r.cfg.FlushTimeout)
 		defer cancel()

@@ -75,7 +75,9 @@ func (r transitions) Fence() {
 		r.nextListener.close()
 	}
 	r.announced.Store(false)
-	r.roleTasks, r.nextListener, r.snapshot = nil, nil, snapshot.Snapshot{}
+	r.roleTasks = nil
+	r.nextListener = nil
+	r.snapshot = snapshot.Snapshot{}
 	for _, s := range r.hooks.Services {
 		s.Stop()
 	}

@@ -46,13 +46,18 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 
 // restoreFrom copies what follows end, and any lost tables, from the first peer. It then takes the commits of all.
 func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, before func()) error {
-	p, tables, whole := peers[0], r.state.saved.Load().LostTables, r.logCopy.Load() != noCopy
+	p := peers[0]
+	tables := r.state.saved.Load().LostTables
+	whole := r.logCopy.Load() != noCopy
 	if p.log.Promised == 0 {
 		return nil // it has never followed a master
 	}
 	if whole && !r.runBegun { // a part of the log must not pass for the whole, at the next attempt or start
 		r.logCopy.Store(mustCopy)
-		if err := r.state.update(func(next *savedState) bool { next.Restoring = true; return true }); err != nil {
+		if err := r.state.update(func(next *savedState) bool {
+			next.Restoring = true
+			return true
+		}); err != nil {
 			return err
 		}
 	}

@@ -17,8 +17,12 @@ func (r *Replica) startStaticSlave() error {
 
 // startSlave completes cfg and starts replicating the log and the metadata.
 func (r *Replica) startSlave(role *Role, cfg ha.ReceiverConfig) error {
-	cfg.Cluster, cfg.Group, cfg.ID = r.env.Cluster, r.env.Name, r.env.ID
-	cfg.Heartbeat, cfg.Housekeeping, cfg.Redial = r.cfg.Heartbeat, r.cfg.Housekeeping, r.cfg.Redial
+	cfg.Cluster = r.env.Cluster
+	cfg.Group = r.env.Name
+	cfg.ID = r.env.ID
+	cfg.Heartbeat = r.cfg.Heartbeat
+	cfg.Housekeeping = r.cfg.Housekeeping
+	cfg.Redial = r.cfg.Redial
 	cfg.Log, cfg.OnEvent = replicaLog{r}, r.onLinkEvent
 	r.forgetLostRecords()
 	tasks := r.newRoleTasks()

@@ -200,8 +200,13 @@ func (s *State) setLost(lost, restored metadata.TableSet) error {
 // loseTail durably records that a master without failover is about to lose records.
 func (s *State) loseTail() error {
 	return s.update(func(next *savedState) bool {
-		s.tailLost, s.unrestored, s.wasCut = true, true, true
-		next.Static, next.Boot, next.Closed, next.Synced = true, "", false, false
+		s.tailLost = true
+		s.unrestored = true
+		s.wasCut = true
+		next.Static = true
+		next.Boot = ""
+		next.Closed = false
+		next.Synced = false
 		return true
 	})
 }
@@ -211,7 +216,10 @@ func (s *State) loseTail() error {
 func (s *State) beginStaticRun(syncs bool) error {
 	return s.update(func(next *savedState) bool {
 		s.unrestored, next.Restoring = false, false
-		next.Static, next.Boot, next.Closed, next.Synced = true, bootID, false, syncs
+		next.Static = true
+		next.Boot = bootID
+		next.Closed = false
+		next.Synced = syncs
 		return true
 	})
 }
@@ -228,8 +236,13 @@ func (s *State) nextIncarnation(syncs bool, end int64) (_ ha.ReplicaState, store
 	if next.Failover == nil || next.Failover.Seen == 0 {
 		next.PreElection, next.DropsApplied = end, end
 	}
-	next.Failover, next.Boot, next.Closed, next.Synced = &election, bootID, false, syncs
-	next.Confirmed, next.PreElection, next.DropsApplied = min(next.Confirmed, end), min(next.PreElection, end), min(next.DropsApplied, end)
+	next.Failover = &election
+	next.Boot = bootID
+	next.Closed = false
+	next.Synced = syncs
+	next.Confirmed = min(next.Confirmed, end)
+	next.PreElection = min(next.PreElection, end)
+	next.DropsApplied = min(next.DropsApplied, end)
 	s.confirmed.Store(next.Confirmed)
 	s.preElection.Store(next.PreElection)
 	err := s.saveLocked(next)

@@ -57,7 +57,9 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			ends[id] = st.MaxOffset(parent, id)
 		}
 		var backlogs []liteBacklog
-		oldest, held, span := int64(math.MaxInt64), int64(0), int64(0)
+		oldest := int64(math.MaxInt64)
+		held := int64(0)
+		span := int64(0)
 		for _, queue := range queues {
 			rule := rules[store.QueueID{Topic: queue}]
 			if !rule.Hold {
@@ -67,7 +69,9 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 				b := liteBacklog{listingKey: listingKey{queue, part}, from: r.Min, end: r.Max}
 				stored, _ := st.StoreTime(queue, 0, b.from) // after an error, here and below, everything is held
 				b.stored = max(stored.UnixMilli(), 0)
-				backlogs, oldest, held = append(backlogs, b), min(oldest, b.stored), held+b.end-b.from
+				backlogs = append(backlogs, b)
+				oldest = min(oldest, b.stored)
+				held = held + b.end - b.from
 			}
 		}
 		if len(backlogs) == 0 {

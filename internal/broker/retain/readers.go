@@ -65,7 +65,9 @@ func (p *Policy) readers() iter.Seq[reader] { return p.restricted(p.unrestricted
 
 func (p *Policy) unrestrictedReaders() iter.Seq[reader] {
 	return func(yield func(reader) bool) {
-		liteQueues, readership, scanner := p.liteQueues(), make(readership), p.newLightScanner()
+		liteQueues := p.liteQueues()
+		readership := make(readership)
+		scanner := p.newLightScanner()
 		for s := range p.Scopes() {
 			p.noteReadership(readership, s)
 			for _, r := range p.readersOf(s, liteQueues) {

@@ -218,7 +218,9 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 		if len(item.Body) == 0 && rec.SysFlag&message.FlagCompacted != 0 { // RocketMQ's way to delete a key
 			props = string(message.AppendProperty(message.AppendWithout(nil, props, message.PropTombstone), message.PropTombstone, "true"))
 		}
-		rec.Flag, rec.Body, rec.Properties = item.Flag, item.Body, props
+		rec.Flag = item.Flag
+		rec.Body = item.Body
+		rec.Properties = props
 		if err := b.Add(rec); err != nil {
 			return err
 		}

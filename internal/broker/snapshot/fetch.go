@@ -23,7 +23,9 @@ func Fetch(ctx context.Context, broker protocol.Handler, q protocol.ReadSnapshot
 			return Snapshot{}, fmt.Errorf("metadata snapshot: %w", err)
 		}
 		q.Digest = nil
-		pages, position, q.Offset = append(pages, page.Data), max(position, page.Position), q.Offset+int64(len(page.Data))
+		pages = append(pages, page.Data)
+		position = max(position, page.Position)
+		q.Offset = q.Offset + int64(len(page.Data))
 		if page.Last {
 			s, err := Decode(bytes.Join(pages, nil))
 			s.Position = position

@@ -106,7 +106,9 @@ func (s *State) compact() {
 }
 
 func (s *State) reindex() {
-	s.byDue, s.taken, s.byHash = newDueHeap(&s.Table, &s.origins), nil, hashIndex{}
+	s.byDue = newDueHeap(&s.Table, &s.origins)
+	s.taken = nil
+	s.byHash = hashIndex{}
 	s.byHash.extend(s.Table.Slots())
 }
 

@@ -31,7 +31,9 @@ func (s *Service) discard(ctx context.Context, v message.View, reason string) er
 	props = message.AppendProperty(props, message.PropRealTopic, t.Topic)
 	props = message.AppendProperty(props, message.PropRealQueueID, strconv.Itoa(t.QueueID))
 	props = message.AppendProperty(props, message.PropTransactionCheckTimes, strconv.Itoa(t.Checks))
-	rec.Topic, rec.QueueID, rec.Properties = message.DiscardedTransactionTopic, 0, string(props)
+	rec.Topic = message.DiscardedTransactionTopic
+	rec.QueueID = 0
+	rec.Properties = string(props)
 	return s.locked(ctx, t.Position, func() error {
 		if !s.State.isOpen(t.Position) {
 			return nil

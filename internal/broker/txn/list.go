@@ -23,7 +23,9 @@ func (s *Service) list(ctx context.Context, _ *node.Session, q *protocol.ListTra
 		return nil, err
 	}
 	resp := &protocol.ListTransactionsResponse{}
-	hash, records, bytes := crc32.ChecksumIEEE([]byte(q.ProducerGroup)), 0, 0
+	hash := crc32.ChecksumIEEE([]byte(q.ProducerGroup))
+	records := 0
+	bytes := 0
 	for e := range s.State.after(q.After) {
 		if q.ProducerGroup != "" && e.Hash != hash {
 			continue

@@ -86,7 +86,10 @@ func differingKey(ctx context.Context, a, b *BrokerSpec) string {
 // ClusterConfig expresses settings that fit a Cluster.
 func (s *Settings) ClusterConfig(dir string, t pocketmq.Transport) pocketmq.ClusterConfig {
 	cfg := pocketmq.ClusterConfig{Name: s.Brokers[0].Config.Cluster, Dir: dir, Transport: t, Timings: pocketmq.Timings{BrokerScan: s.NameServers[0].Scan}}
-	cfg.ACL, cfg.Credentials, cfg.Strict, cfg.Durable = s.ACL, s.Process.Credentials, s.Brokers[0].Config.Strict, s.Brokers[0].Config.Durable
+	cfg.ACL = s.ACL
+	cfg.Credentials = s.Process.Credentials
+	cfg.Strict = s.Brokers[0].Config.Strict
+	cfg.Durable = s.Brokers[0].Config.Durable
 	for _, n := range s.NameServers {
 		cfg.NameServerAddrs = append(cfg.NameServerAddrs, n.Addr().String())
 	}
@@ -102,7 +105,10 @@ func (s *Settings) ClusterConfig(dir string, t pocketmq.Transport) pocketmq.Clus
 			g.Dirs = nil
 		}
 		if g.Slaves == 0 { // a Cluster accepts none from other processes
-			g.HAAddrs, g.Config.HATransferBytes, g.Config.SyncFromLastFile, g.Config.SlaveReadBytes = nil, 0, false, 0
+			g.HAAddrs = nil
+			g.Config.HATransferBytes = 0
+			g.Config.SyncFromLastFile = false
+			g.Config.SlaveReadBytes = 0
 		}
 		cfg.Groups = append(cfg.Groups, g)
 	}

@@ -193,7 +193,9 @@ type sharedValue struct{ origin, value string }
 func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 	b, n := NewBrokerSpec(sec.origin), NewNameServerSpec(sec.origin)
 	b.FromFile, n.FromFile = true, true
-	brokerKeys, nameServerKeys, processKeys := b.Keys(ctx), n.Keys(ctx), s.Process.Keys()
+	brokerKeys := b.Keys(ctx)
+	nameServerKeys := n.Keys(ctx)
+	processKeys := s.Process.Keys()
 	var ofBroker, ofNameServer, ofEither, ofProcess string // a key of each kind
 	var problems []error
 	var dropped []string // by -local or -listen

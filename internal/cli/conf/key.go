@@ -42,7 +42,10 @@ func (k Key) printedIf(applies bool) Key {
 
 func boolKey(name, field string, v *bool) Key {
 	return Key{name, field,
-		func(text string) (err error) { *v, err = format.ParseBool(text); return err },
+		func(text string) (err error) {
+			*v, err = format.ParseBool(text)
+			return err
+		},
 		func() string { return strconv.FormatBool(*v) }}
 }
 
@@ -82,7 +85,10 @@ func choiceKey[T ~int | ~uint8](name string, v *T, choices ...string) Key {
 
 func nameKey(name, field string, v *string, example string) Key {
 	return Key{name, field,
-		func(text string) error { *v = text; return format.CheckName(text, example) },
+		func(text string) error {
+			*v = text
+			return format.CheckName(text, example)
+		},
 		func() string { return *v }}
 }
 
@@ -98,7 +104,10 @@ func pathKey(name string, v *string) Key {
 
 func hostKey(ctx context.Context, name string, v *netip.Addr) Key {
 	return Key{Name: name,
-		set: func(text string) (err error) { *v, err = format.ParseHost(ctx, text); return err },
+		set: func(text string) (err error) {
+			*v, err = format.ParseHost(ctx, text)
+			return err
+		},
 		get: func() string {
 			if !v.IsValid() {
 				return ""
@@ -153,7 +162,10 @@ func limitKey(name, field string, v *int64, def int64) Key {
 // durationKey holds a duration, or 0 for def. Plain numbers count in unit.
 func durationKey(name, field string, v *time.Duration, def, unit time.Duration) Key {
 	return Key{name, field,
-		func(text string) (err error) { *v, err = format.ParseDuration(text, unit); return err },
+		func(text string) (err error) {
+			*v, err = format.ParseDuration(text, unit)
+			return err
+		},
 		func() string { return format.FormatDuration(cmp.Or(*v, def), unit) }}
 }
 

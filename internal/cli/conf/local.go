@@ -109,7 +109,11 @@ func (f *Flags) completeGroups(s *Settings) error {
 				continue
 			}
 			b := *first
-			b.Config.ID, b.Config.Dir, b.Config.Topics, b.port, b.haPort = id, "", maps.Clone(first.Config.Topics), 0, 0
+			b.Config.ID = id
+			b.Config.Dir = ""
+			b.Config.Topics = maps.Clone(first.Config.Topics)
+			b.port = 0
+			b.haPort = 0
 			g, s.Brokers = append(g, &b), append(s.Brokers, &b)
 			s.Notes = append(s.Notes, fmt.Sprintf("%s: -local adds broker %d of %s, which the group needs", first.Origin, id, b.Config.Name))
 		}

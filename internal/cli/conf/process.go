@@ -90,7 +90,9 @@ func (p *ProcessSpec) relaxTLS() (notes []string) {
 	hasSettings := p.certFile+p.keyFile+p.caFile != "" || p.clientAuth != clientAuthNone
 	switch {
 	case p.tlsMode == pocketmq.TLSDisabled && hasSettings:
-		p.certFile, p.keyFile, p.caFile = "", "", ""
+		p.certFile = ""
+		p.keyFile = ""
+		p.caFile = ""
 		p.clientAuth = clientAuthNone
 		return []string{"ignoring the certificates, because of tls.server.mode=disabled"}
 	case p.tlsMode == pocketmq.TLSPermissive && p.clientAuth == clientAuthRequire:

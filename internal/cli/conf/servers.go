@@ -166,7 +166,10 @@ func (b *BrokerSpec) Keys(ctx context.Context) []Key {
 		b.priorityRetryKey().printedIf(c.PriorityRetryPercent != 0),
 		countKey("transactionCheckMax", "", &c.TransactionMaxChecks, 15),
 		{"pocketmq.updatableKeys", "UpdatableKeys",
-			func(text string) error { c.UpdatableKeys = format.SplitList(text); return nil },
+			func(text string) error {
+				c.UpdatableKeys = format.SplitList(text)
+				return nil
+			},
 			func() string { return strings.Join(c.UpdatableKeys, ";") }},
 	}
 	keys = append(keys, b.replicationKeys()...)
@@ -348,13 +351,19 @@ func (b *BrokerSpec) roleKey() Key {
 
 func (b *BrokerSpec) nameServersKey() Key {
 	return Key{"namesrvAddr", "NameServers",
-		func(text string) (err error) { b.Config.NameServers, err = format.ParseNameServers(text); return err },
+		func(text string) (err error) {
+			b.Config.NameServers, err = format.ParseNameServers(text)
+			return err
+		},
 		func() string { return strings.Join(b.Config.NameServers, ";") }}
 }
 
 func (b *BrokerSpec) advertiseKey(ctx context.Context) Key {
 	k := hostKey(ctx, "brokerIP1", &b.Advertise)
-	k.set = func(text string) (err error) { b.Advertise, err = parseAdvertised(ctx, text); return err }
+	k.set = func(text string) (err error) {
+		b.Advertise, err = parseAdvertised(ctx, text)
+		return err
+	}
 	return k
 }
 
@@ -538,7 +547,13 @@ func (b *BrokerSpec) haAddr() string { return netip.AddrPortFrom(b.Host, uint16(
 // sharedConfig returns the settings that a Cluster takes for a whole group.
 func (b *BrokerSpec) sharedConfig() pocketmq.BrokerConfig {
 	c := b.Config
-	c.Cluster, c.Name, c.ID, c.Dir, c.NameServers, c.Strict, c.Durable = "", "", 0, "", nil, false, false
+	c.Cluster = ""
+	c.Name = ""
+	c.ID = 0
+	c.Dir = ""
+	c.NameServers = nil
+	c.Strict = false
+	c.Durable = false
 	if b.Advertise.IsValid() {
 		c.AdvertiseAddr = b.Advertise.String()
 	}
@@ -548,7 +563,11 @@ func (b *BrokerSpec) sharedConfig() pocketmq.BrokerConfig {
 // OwnConfig returns the config of a broker that runs outside a Cluster.
 func (b *BrokerSpec) OwnConfig(dir string, nameServers []string, t pocketmq.Transport) pocketmq.BrokerConfig {
 	c := b.sharedConfig()
-	c.Cluster, c.Name, c.ID, c.Dir, c.Strict = b.Config.Cluster, b.Config.Name, b.Config.ID, cmp.Or(b.Config.Dir, dir), b.Config.Strict
+	c.Cluster = b.Config.Cluster
+	c.Name = b.Config.Name
+	c.ID = b.Config.ID
+	c.Dir = cmp.Or(b.Config.Dir, dir)
+	c.Strict = b.Config.Strict
 	c.Addr, c.HAAddr, c.NameServers, c.Transport, c.Durable = b.Addr().String(), b.haAddr(), b.Config.NameServers, t, b.Config.Durable
 	if c.NameServers == nil {
 		c.NameServers = nameServers

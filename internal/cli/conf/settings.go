@@ -220,7 +220,9 @@ func (s *Settings) placeNameServers() error {
 		return nil
 	}
 	n := NewNameServerSpec("")
-	n.Host, n.port, n.FromFile = format.Loopback(), defaultNameServerPort, s.Brokers[i].FromFile
+	n.Host = format.Loopback()
+	n.port = defaultNameServerPort
+	n.FromFile = s.Brokers[i].FromFile
 	if n.FromFile {
 		n.Host = hostFor(s.Advertise)
 	}
@@ -273,7 +275,9 @@ func (f *Flags) overrideReplication(s *Settings) error {
 			elects = elects || c.Failover
 			switch {
 			case !b.isMaster() && !g[0].isMaster(): // the master's process decides
-				c.Replication, c.InSyncReplicas, c.MinInSyncReplicas = pocketmq.AsyncReplication, 0, 0
+				c.Replication = pocketmq.AsyncReplication
+				c.InSyncReplicas = 0
+				c.MinInSyncReplicas = 0
 			case !b.isMaster():
 				c.InSyncReplicas, c.MinInSyncReplicas = master.InSyncReplicas, master.MinInSyncReplicas
 			case c.Replication == pocketmq.AsyncReplication && max(c.InSyncReplicas, c.MinInSyncReplicas) > 1:

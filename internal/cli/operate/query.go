@@ -61,8 +61,14 @@ type timeRange struct{ from, to time.Time }
 
 func (r *timeRange) define(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false
-	cmd.Flags().Func("from", "the earliest store `TIME`", func(text string) (err error) { r.from, err = format.ParseTime(text, -1); return err })
-	cmd.Flags().Func("to", "the latest store `TIME`", func(text string) (err error) { r.to, err = format.ParseTime(text, -1); return err })
+	cmd.Flags().Func("from", "the earliest store `TIME`", func(text string) (err error) {
+		r.from, err = format.ParseTime(text, -1)
+		return err
+	})
+	cmd.Flags().Func("to", "the latest store `TIME`", func(text string) (err error) {
+		r.to, err = format.ParseTime(text, -1)
+		return err
+	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if !r.to.IsZero() && r.to.Before(r.from) {
 			return command.Usagef("--from %s is after --to %s", format.Stamp(r.from), format.Stamp(r.to))

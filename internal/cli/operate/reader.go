@@ -46,7 +46,10 @@ func (s *Session) openReader(ctx context.Context, topic string, p pocketmq.Consu
 }
 
 func (s *Session) startPullConsumer(ctx context.Context, cfg pocketmq.PullConsumerConfig) (*pocketmq.PullConsumer, error) {
-	cfg.NameServers, cfg.Transport, cfg.Credentials, cfg.Namespace = s.NameServers, s.transport, s.credentials, s.Namespace
+	cfg.NameServers = s.NameServers
+	cfg.Transport = s.transport
+	cfg.Credentials = s.credentials
+	cfg.Namespace = s.Namespace
 	cfg.ManualCommit, cfg.PullBatchSize = true, pullBatch
 	c, err := pocketmq.NewPullConsumer(cfg)
 	if err != nil {

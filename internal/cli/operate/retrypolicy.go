@@ -37,7 +37,9 @@ func parseRetryPolicy(text string) (*pocketmq.RetryPolicy, error) {
 		policy.Delays = append(policy.Delays, d)
 	}
 	if exponential {
-		policy.Initial, policy.Max, policy.Delays = policy.Delays[0], policy.Delays[1], nil
+		policy.Initial = policy.Delays[0]
+		policy.Max = policy.Delays[1]
+		policy.Delays = nil
 	}
 	return policy, nil
 }

@@ -30,7 +30,9 @@ func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg 
 	if err != nil {
 		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.Addr, err)
 	}
-	cfg.Listener, cfg.Strict, cfg.JumpHash = listener, g.Strict, g.JumpHash
+	cfg.Listener = listener
+	cfg.Strict = g.Strict
+	cfg.JumpHash = g.JumpHash
 	if g.Certificate != nil {
 		cfg.ServerTLS = cmp.Or(cfg.ServerTLS.Clone(), new(tls.Config))
 		cfg.ServerTLS.Certificates = []tls.Certificate{*g.Certificate}
@@ -48,7 +50,9 @@ func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg 
 
 // shareGRPC is startGRPC for the port of -listen, which clients reach at addr.
 func (run *Servers) shareGRPC(ctx context.Context, g *conf.GRPCFlags, cfg grpcproxy.Config, addr string) (*grpcServer, error) {
-	cfg.Listener, cfg.Strict, cfg.JumpHash = run.port.GRPC(), g.Strict, g.JumpHash
+	cfg.Listener = run.port.GRPC()
+	cfg.Strict = g.Strict
+	cfg.JumpHash = g.JumpHash
 	server, err := grpcproxy.Start(context.WithoutCancel(ctx), run.cluster, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("gRPC on the port of -listen: %w", err)

@@ -117,7 +117,9 @@ func (run *Servers) startEach(ctx context.Context, s *conf.Settings, dir string,
 	for _, b := range s.Brokers {
 		registration := &registrationWatch{Transport: t}
 		cfg := b.OwnConfig(datadir.Broker(dir, b.Config.Name, b.Config.ID), run.nameServerAddrs(), registration)
-		cfg.ACL, cfg.Credentials, cfg.Logger = s.ACL, s.Process.Credentials, log
+		cfg.ACL = s.ACL
+		cfg.Credentials = s.Process.Credentials
+		cfg.Logger = log
 		broker, err := pocketmq.NewBroker(cfg)
 		if err == nil {
 			err = broker.Start(ctx)

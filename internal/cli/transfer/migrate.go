@@ -232,7 +232,9 @@ func showReport(ctx context.Context, w io.Writer, json, dryRun bool, r *migrate.
 			topics.Add(t.Topic, "scheduled", t.Scheduled.Source, t.Scheduled.Target, t.Scheduled.Copied)
 		}
 	}
-	tables, groups, notes := []*format.Table{topics}, format.NewTable("GROUP | REMAINING AT SOURCE | AT TARGET"), format.NewTable("")
+	tables := []*format.Table{topics}
+	groups := format.NewTable("GROUP | REMAINING AT SOURCE | AT TARGET")
+	notes := format.NewTable("")
 	for _, g := range r.Groups {
 		groups.Add(g.Group, g.Source, map[bool]string{false: fmt.Sprint(g.Target)}[dryRun])
 	}

@@ -127,7 +127,9 @@ func (a *Admin) ChangeAccount(ctx context.Context, q protocol.RequestOf[protocol
 func (a *Admin) reachOthers(ctx context.Context, q protocol.RequestOf[protocol.ChangeAccountResponse], changed []string,
 	routed, stopped []protocol.BrokerData) (err error) {
 	if routedNow, stoppedNow, listErr := a.listGroups(ctx); !errors.Is(listErr, protocol.ErrAccessDenied) {
-		routed, stopped, err = routedNow, stoppedNow, listErr
+		routed = routedNow
+		stopped = stoppedNow
+		err = listErr
 	}
 	for _, g := range routed {
 		for _, addr := range g.Addrs {

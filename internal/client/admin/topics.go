@@ -41,7 +41,9 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 		}
 		return err
 	}
-	scope, rest, removes := orderScope(nil), orderConf(nil), false
+	scope := orderScope(nil)
+	rest := orderConf(nil)
+	removes := false
 	if t.Order {
 		scope, err = a.orderScope(ctx, groups)
 	} else {

@@ -36,7 +36,9 @@ type Consumer struct {
 
 // Init configures a zero Consumer. Start supplies the Peer and the callbacks of clientCfg.
 func (c *Consumer) Init(kind string, cfg Config, clientCfg client.Config) {
-	c.Life.Name, c.cfg, c.clientCfg = kind+" "+cfg.ClientID, cfg, clientCfg
+	c.Life.Name = kind + " " + cfg.ClientID
+	c.cfg = cfg
+	c.clientCfg = clientCfg
 	c.subs, c.connect = newSubscriptions(&cfg), c.newClient
 	if _, own := cfg.Subscriptions[c.subs.retryTopic]; !own {
 		c.pauses.retryTopic = c.subs.retryTopic

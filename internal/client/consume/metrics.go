@@ -38,7 +38,9 @@ func (s *stats) countPull(topic string, n int, took time.Duration) {
 
 // countCall counts a handler call for n messages that has just ended.
 func (s *stats) countCall(topic string, n int, began time.Time, err error) {
-	m, took, done := s.of(topic), time.Since(began), judge(err, n).done
+	m := s.of(topic)
+	took := time.Since(began)
+	done := judge(err, n).done
 	m.handlerTime.Observe(took)
 	if done == n {
 		m.consumed.Add(began.Add(took), int64(n), int64(took))

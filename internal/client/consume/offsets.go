@@ -323,8 +323,12 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	cm.table.mu.Lock()
 	q := commitRequest(cm.cfg.Group, h.queue, h.commitLocked(), h.pq.epoch)
 	known := q.Offset == h.committed
-	q.Incarnation, q.Window, q.Replay = h.incarnation, h.window, h.poll.sought
-	seeks, announces, wait := h.seeks, h.poll.announces(), h.wait
+	q.Incarnation = h.incarnation
+	q.Window = h.window
+	q.Replay = h.poll.sought
+	seeks := h.seeks
+	announces := h.poll.announces()
+	wait := h.wait
 	if wait.unsaved && !h.pq.gone {
 		q.Window = h.windowLocked()
 	}

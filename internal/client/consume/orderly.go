@@ -116,7 +116,9 @@ func (w *worker) deadLetterLeading() {
 // storeDeadLetter sends the first unfinished message of an orderly queue back. A full broker
 // accepts it only at the committed offset. waited reports that the broker has lacked space for it.
 func (w *worker) storeDeadLetter(t taken) (waited bool, err error) {
-	wp, h, ctx := w.pool, w.h, w.pool.tasks.settleCtx
+	wp := w.pool
+	h := w.h
+	ctx := w.pool.tasks.settleCtx
 	wp.table.mu.Lock()
 	failure := h.lastFailure
 	waited = lacksSpace(h.lastRefusal)

@@ -287,7 +287,9 @@ func (pp *popper) ended(h *heldQueue, resp *protocol.PopMessageResponse, err err
 			p.fruitless = 0
 		}
 		mayHaveMore := resp.Remaining > 0 || pp.cfg.popMode(h.queue.Topic) == popLite
-		p.failing, p.remaining, p.available = false, resp.Remaining, len(resp.Records) > 0 && mayHaveMore
+		p.failing = false
+		p.remaining = resp.Remaining
+		p.available = len(resp.Records) > 0 && mayHaveMore
 	}
 	pp.table.offerLocked(h)
 	available := p.available

@@ -59,7 +59,10 @@ func (pp *popper) split(h *heldQueue, whole Popped) ([]Popped, error) {
 		if p.Msg, err = pp.cfg.codec.DecodeExt(record, h.queue.BrokerName, h.queue.Topic); err != nil {
 			return nil, err
 		}
-		p.Msg.Topic, p.Msg.ReconsumeTimes, p.record, p.Receipt.Offset = whole.Msg.Topic, whole.retries, record, whole.Receipt.Offset+int64(i)
+		p.Msg.Topic = whole.Msg.Topic
+		p.Msg.ReconsumeTimes = whole.retries
+		p.record = record
+		p.Receipt.Offset = whole.Receipt.Offset + int64(i)
 		items[i], batch.pending = p, append(batch.pending, p.Receipt.Offset)
 	}
 	pp.table.mu.Lock()

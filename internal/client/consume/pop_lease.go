@@ -184,7 +184,9 @@ func (pp *popper) renew(b *popBatch) {
 		pp.table.mu.Unlock()
 		return
 	}
-	done, halted, abandoned := make(chan struct{}), pp.tasks.halted, b.lease.abandoned
+	done := make(chan struct{})
+	halted := pp.tasks.halted
+	abandoned := b.lease.abandoned
 	overdue := !halted && !b.overdue.IsZero() && !time.Now().Before(b.overdue)
 	b.renewing = done
 	if overdue || abandoned {

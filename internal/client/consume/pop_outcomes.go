@@ -36,7 +36,9 @@ func lineOf(ack protocol.Ack, kind outcomeKind) outcomeLine {
 // newOutcome returns the outcome of a message of h.
 func (pp *popper) newOutcome(h *heldQueue, ack protocol.Ack, kind outcomeKind, request func(context.Context, protocol.Ack) error) *poppedOutcome {
 	o := &poppedOutcome{request: request}
-	o.line, o.offset, o.ack = lineOf(ack, kind), ack.Receipt.Offset, ack
+	o.line = lineOf(ack, kind)
+	o.offset = ack.Receipt.Offset
+	o.ack = ack
 	o.store = func(ctx context.Context) error { return pp.repeat(ctx, h, o) }
 	o.renew = func(ctx context.Context) error { return pp.renewOutcome(ctx, o) }
 	return o

@@ -20,7 +20,9 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 	if wp.cfg.popsOneQueue() || ahead+pf.waiting+pf.requested > 0 {
 		others = 0
 	}
-	wp.expected, pf.requested, pf.pops = wp.expected+others, pf.requested+ahead, pf.pops+1
+	wp.expected = wp.expected + others
+	pf.requested = pf.requested + ahead
+	pf.pops = pf.pops + 1
 	h.pop.busy = true
 	version := h.version
 	return func() {
@@ -31,7 +33,9 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 		batches := wp.batchesOf(h, msgs, prefetched)
 		wp.table.mu.Lock()
 		defer wp.table.mu.Unlock()
-		wp.expected, pf.requested, pf.pops = wp.expected-others, pf.requested-ahead, pf.pops-1
+		wp.expected = wp.expected - others
+		pf.requested = pf.requested - ahead
+		pf.pops = pf.pops - 1
 		for _, other := range wp.deferred {
 			wp.table.offerLocked(other)
 		}
@@ -108,7 +112,9 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 
 // deliverPopped calls the handler and settles b, even if the handler ends the goroutine.
 func (w *worker) deliverPopped(b *popBatch) {
-	wp, err, msgs := w.pool, errGoexit, make([]*message.Ext, len(b.msgs))
+	wp := w.pool
+	err := errGoexit
+	msgs := make([]*message.Ext, len(b.msgs))
 	defer func() {
 		exited := w.inHandler
 		w.inHandler = false

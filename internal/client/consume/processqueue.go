@@ -184,7 +184,9 @@ func (p *processQueue) ack(t taken) (freed int64, ok bool) {
 func (p *processQueue) finish(seq uint64) (freed int64) {
 	s := p.at(seq)
 	freed = int64(len(s.data))
-	s.state, s.data, s.loan = slotDone, nil, nil
+	s.state = slotDone
+	s.data = nil
+	s.loan = nil
 	p.count--
 	p.bytes -= freed
 	for p.head < p.tail && p.at(p.head).state == slotDone {
@@ -247,7 +249,9 @@ func (p *processQueue) keep(t taken, data []byte) bool {
 		return false
 	}
 	s := p.at(t.seq)
-	s.state, s.data, s.loan = slotDelayed, data, nil
+	s.state = slotDelayed
+	s.data = data
+	s.loan = nil
 	s.attempts++
 	return true
 }
@@ -311,7 +315,9 @@ func (p *processQueue) pass(offset int64) (freed int64) {
 	for s := p.head; s < p.tail && p.at(s).offset < offset; s++ {
 		if e := p.at(s); e.state != slotDone {
 			freed += int64(len(e.data))
-			e.state, e.data, e.loan = slotDone, nil, nil
+			e.state = slotDone
+			e.data = nil
+			e.loan = nil
 			p.count--
 		}
 		p.head = s + 1
@@ -344,7 +350,9 @@ func (p *processQueue) unread(offset int64) (freed int64) {
 	for s := p.head; s < p.tail; s++ {
 		if e := p.at(s); e.offset >= offset && e.state != slotDone {
 			freed += int64(len(e.data))
-			e.state, e.data, e.loan = slotDone, nil, nil
+			e.state = slotDone
+			e.data = nil
+			e.loan = nil
 			p.count--
 		}
 	}

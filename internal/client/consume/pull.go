@@ -129,14 +129,18 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 	}
 
 	pl.table.mu.Lock()
-	offset, commit, epoch := h.pq.end, h.commitLocked(), h.pq.epoch
+	offset := h.pq.end
+	commit := h.commitLocked()
+	epoch := h.pq.epoch
 	incarnation := h.incarnation
 	if incarnation == "" || h.unchecked {
 		incarnation = protocol.AskIncarnation
 	}
 	begun := time.Now()
 	owned := pl.locks.ownsLocked(h, begun)
-	h.lastPull, h.pulling, h.forMaster = begun, true, ""
+	h.lastPull = begun
+	h.pulling = true
+	h.forMaster = ""
 	size := pl.flow.pullSizeLocked(h)
 	if h.reserved > 0 { // a long poll would keep the reservation from other queues
 		suspend = 0

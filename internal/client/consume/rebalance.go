@@ -289,10 +289,14 @@ func (rb *rebalancer) report(topic string, before []message.Queue, why reasons) 
 // round drops unsubscribed topics, announces changed subscriptions and rebalances every topic
 // once.
 func (rb *rebalancer) round(ctx context.Context, rd *round) outcome {
-	rd.down, rd.detours, rd.members = make(map[string]error), make(detours), rb.lists
+	rd.down = make(map[string]error)
+	rd.detours = make(detours)
+	rd.members = rb.lists
 	clear(rd.members)
 	out := outcome{topics: make(map[string]error)}
-	rd.failed, rd.served, rd.popped = make(map[string]bool), rb.served, make(map[message.Queue]bool)
+	rd.failed = make(map[string]bool)
+	rd.served = rb.served
+	rd.popped = make(map[message.Queue]bool)
 	clear(rd.served)
 	var errs []error
 	served, fatal := false, false // a user's topic is served; a failure is not that of one broker

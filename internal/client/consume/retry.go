@@ -100,7 +100,9 @@ func (re *redelivery) scheduleLocked(x retry) (sooner bool) {
 
 // forgetLocked removes the retries of a queue that is dropped or reset.
 func (re *redelivery) forgetLocked(h *heldQueue) {
-	h.suspended, h.wait, h.lastRefusal = false, orderlyWait{}, nil
+	h.suspended = false
+	h.wait = orderlyWait{}
+	h.lastRefusal = nil
 	n := len(re.retries)
 	re.retries = slices.DeleteFunc(re.retries, func(x retry) bool { return x.h == h })
 	if len(re.retries) != n {

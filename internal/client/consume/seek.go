@@ -63,7 +63,9 @@ func (pl *puller) seek(q message.Queue, offset int64, commit, own bool) bool {
 	pl.table.cached -= h.pq.reset(offset)
 	pl.redelivery.forgetLocked(h)
 	cancelPull := h.moveLocked(offset, commit)
-	h.poll.sought, h.poll.announced, h.unchecked = own, false, true
+	h.poll.sought = own
+	h.poll.announced = false
+	h.unchecked = true
 	wake := pl.flow.roomLocked(nil, h)
 	pl.table.mu.Unlock()
 	if cancelPull != nil {
@@ -187,7 +189,9 @@ func (pl *puller) polledMoved(ctx context.Context, h *heldQueue, offset int64, r
 // flight, or nil.
 func (h *heldQueue) moveLocked(offset int64, commit bool) (cancelPull context.CancelFunc) {
 	offset = max(offset, 0)
-	h.poll.taken, h.poll.position, h.poll.failure = offset, offset, nil
+	h.poll.taken = offset
+	h.poll.position = offset
+	h.poll.failure = nil
 	if commit {
 		h.poll.due = offset
 	}

@@ -155,7 +155,10 @@ func (g *taskGroup) halt() (first bool) {
 func (g *taskGroup) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(g.ctx, cancel)
-	return ctx, func() { stop(); cancel() }
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // opError is Config.opError, but nil for nil. After halt the result also matches

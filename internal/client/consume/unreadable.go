@@ -94,7 +94,9 @@ func (d *decoder) accept(records []record, q message.Queue, offset int64, tags f
 		buf = make([]byte, 0, size)
 	} else {
 		b := d.buffers.Get(size)
-		buf, b.Bytes, release = b.Bytes, b.Bytes[:size], b.Release
+		buf = b.Bytes
+		b.Bytes = b.Bytes[:size]
+		release = b.Release
 	}
 	for i := range records {
 		buf = append(buf, records[i].data...)

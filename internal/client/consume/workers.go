@@ -350,7 +350,10 @@ func (w *worker) call(msgs []*message.Ext) (err error) {
 
 // skip settles a failed claim in a broadcasting group, which redelivers nothing.
 func (w *worker) skip(done int, err error) {
-	wp, queue, first, n := w.pool, w.h.queue, w.claimed[done], len(w.claimed)-done
+	wp := w.pool
+	queue := w.h.queue
+	first := w.claimed[done]
+	n := len(w.claimed) - done
 	wp.table.mu.Lock()
 	wp.stats.counters.Consumed += w.ackLocked(w.claimed[:done])
 	w.ackLocked(w.claimed[done:])

@@ -136,7 +136,9 @@ func (t *transport) unwrapPull(resp protocol.PullMessageResponse) *protocol.Pull
 		b.Bytes = renamer(t.unwrap).appendRecord(b.Bytes, rec, &last)
 		b.Records = append(b.Records, slices.Clip(b.Bytes[from:]))
 	}
-	resp.Records, resp.Private, resp.Release = b.Records, true, b.Release
+	resp.Records = b.Records
+	resp.Private = true
+	resp.Release = b.Release
 	return &resp
 }
 

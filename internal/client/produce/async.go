@@ -72,7 +72,9 @@ func (p *Producer) admit(ctx context.Context, m *message.Message, done Callback,
 		p.failed.Add(1)
 		return err
 	}
-	s.ctx, s.done, s.observer = ctx, done, observer
+	s.ctx = ctx
+	s.done = done
+	s.observer = observer
 	s.weight = p.window.weigh(len(m.Body))
 	if !p.window.TryAcquire(s.weight) {
 		// Close fails the sends in flight, which ends this wait.

@@ -104,7 +104,9 @@ func (p *Producer) outgoingOf(sends []*asyncSend, buf *[]byte) *outgoing {
 	out := &outgoing{msgID: first.msgID, target: to, req: p.request(first.stream.topic, nil, first.born)}
 	if len(sends) == 1 {
 		for item := range message.BatchItems(first.item) {
-			out.req.Flag, out.req.Body, out.req.Properties = item.Flag, item.Body, string(item.Properties)
+			out.req.Flag = item.Flag
+			out.req.Body = item.Body
+			out.req.Properties = string(item.Properties)
 		}
 		return out
 	}
@@ -141,9 +143,15 @@ func (b *asyncBatch) finish() []*asyncSend {
 			case o.res == nil:
 				s.finished, s.err = true, withContext(s.ctx, o.err)
 			case o.n == 1:
-				s.finished, s.stored, s.result, s.err = true, true, *o.res, o.err
+				s.finished = true
+				s.stored = true
+				s.result = *o.res
+				s.err = o.err
 			default:
-				s.finished, s.stored, s.result, s.err = true, true, *o.res, o.err
+				s.finished = true
+				s.stored = true
+				s.result = *o.res
+				s.err = o.err
 				s.result.MsgID, s.result.OffsetMsgID = s.msgID, id
 				s.result.QueueOffset += int64(i)
 			}

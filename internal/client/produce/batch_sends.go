@@ -189,7 +189,9 @@ func (s *sharedRequests) gather(r *sharedRequest) {
 	for turn, joined := 0, 0; ; turn++ {
 		s.mu.Lock()
 		closed := r.n == joined || turn == maxGather
-		joined, r.closed, r.req.Body = r.n, closed, *r.buf
+		joined = r.n
+		r.closed = closed
+		r.req.Body = *r.buf
 		s.mu.Unlock()
 		if closed {
 			return

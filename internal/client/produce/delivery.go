@@ -116,7 +116,9 @@ func (d *delivery) choose() (err error) {
 	if fixed && len(d.tried) > 0 {
 		return nil
 	}
-	p, ctx, topic := d.p, d.out.budget, d.out.req.Topic
+	p := d.p
+	ctx := d.out.budget
+	topic := d.out.req.Topic
 	if to := d.out.target; to.Readable {
 		if route := p.client.Cached(topic); route != nil && slices.Contains(route.Subscribe, *to.Queue) {
 			d.route, d.queue = route.Subscribe, *to.Queue
@@ -367,7 +369,10 @@ func failingOver(err error) bool {
 
 // sendOnce sends to the master of the queue's broker group. ctx is the attempt's.
 func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
-	p, out, queue, addr := d.p, d.out, d.queue, d.master
+	p := d.p
+	out := d.out
+	queue := d.queue
+	addr := d.master
 	if addr == "" {
 		return nil, fmt.Errorf("broker %s has %w", queue.BrokerName, errNoMaster)
 	}

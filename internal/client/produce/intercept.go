@@ -32,7 +32,9 @@ func (p *Producer) intercept(ctx context.Context, ms []*message.Message, transac
 	copies := make([]*message.Message, len(ms))
 	for i, m := range ms {
 		c := *m
-		c.Keys, c.LightQueues, c.Properties = slices.Clone(m.Keys), slices.Clone(m.LightQueues), make(map[string]string, len(m.Properties)+1)
+		c.Keys = slices.Clone(m.Keys)
+		c.LightQueues = slices.Clone(m.LightQueues)
+		c.Properties = make(map[string]string, len(m.Properties)+1)
 		maps.Copy(c.Properties, m.Properties)
 		copies[i] = &c
 	}

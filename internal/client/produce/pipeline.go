@@ -153,7 +153,9 @@ func (pl *pipeline) serve(l *lane) {
 
 	pl.mu.Lock()
 	if last := b.outcomes[len(b.outcomes)-1]; last.res != nil {
-		l.progress, l.failure, l.diverted = time.Now(), nil, last.res.Queue.BrokerName != l.id.queue.BrokerName
+		l.progress = time.Now()
+		l.failure = nil
+		l.diverted = last.res.Queue.BrokerName != l.id.queue.BrokerName
 		pl.backlogOf(last.res.Queue.BrokerName).progress = l.progress
 	} else {
 		l.failure, l.diverted = last.err, true

@@ -21,7 +21,9 @@ type Relayed struct {
 func (p *Producer) Relay(ctx context.Context, m Relayed) (*Result, error) {
 	return p.send(ctx, func() (*outgoing, error) {
 		out := &outgoing{req: p.request(m.Topic, m.Body, time.Now()), target: Target{key: m.ShardingKey, selector: m.Selector}, msgID: m.MsgID, relayed: true}
-		out.req.ProducerGroup, out.req.Properties, out.req.SysFlag = m.ProducerGroup, m.Properties, m.SysFlag
+		out.req.ProducerGroup = m.ProducerGroup
+		out.req.Properties = m.Properties
+		out.req.SysFlag = m.SysFlag
 		return out, nil
 	})
 }

@@ -63,9 +63,13 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 	if setbacks := p.setbacks.Load(); now.Sub(b.last) > burstGap || setbacks != b.setbacks {
 		*b = burst{setbacks: setbacks}
 	}
-	b.last, b.messages, b.bytes = later(b.last, now), b.messages+1, b.bytes+int64(size)
+	b.last = later(b.last, now)
+	b.messages = b.messages + 1
+	b.bytes = b.bytes + int64(size)
 	if now.Sub(b.period) >= runTime {
-		b.period, b.pace, b.counted = now, b.counted, 0
+		b.period = now
+		b.pace = b.counted
+		b.counted = 0
 		if b.pace < 2 {
 			b.left = 0
 		}
@@ -95,6 +99,8 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 		b.sent = make(map[message.Queue]int, len(queues))
 	}
 	b.sent[q] = max(b.sent[q], b.most-savedRuns*run) + run
-	b.queue, b.left, b.most = q, run-1, max(b.most, b.sent[q])
+	b.queue = q
+	b.left = run - 1
+	b.most = max(b.most, b.sent[q])
 	return q
 }

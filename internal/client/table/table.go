@@ -66,7 +66,10 @@ func (t *Table) Start(ctx context.Context) error {
 			return err
 		}
 		t.mu.Lock()
-		t.records, t.keys, t.watchers, t.readers = newIndex(), 0, make(map[*watcher]bool), make(map[message.Queue]*reader)
+		t.records = newIndex()
+		t.keys = 0
+		t.watchers = make(map[*watcher]bool)
+		t.readers = make(map[message.Queue]*reader)
 		t.mu.Unlock()
 		t.codec, t.tasks = new(message.Codec), node.NewTasks(context.WithoutCancel(ctx))
 		if err = t.checkTopic(ctx); err == nil {

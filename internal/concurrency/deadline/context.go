@@ -47,7 +47,9 @@ func (c *Context) SetCancellable(parent context.Context, deadline time.Time) {
 	if d, ok := parent.Deadline(); ok && (deadline.IsZero() || d.Before(deadline)) {
 		deadline = d
 	}
-	c.parent, c.deadline, c.cancellable = parent, deadline, true
+	c.parent = parent
+	c.deadline = deadline
+	c.cancellable = true
 }
 
 // Cancel ends a Context that is cancellable, if it has not ended.

@@ -155,6 +155,9 @@ func (l *Locks) Release() error {
 	for _, lock := range l.kept {
 		err = errors.Join(err, lock.Unlock())
 	}
-	l.root, l.reserved, l.kept, l.keeping = nil, nil, nil, false
+	l.root = nil
+	l.reserved = nil
+	l.kept = nil
+	l.keeping = false
 	return err
 }

@@ -59,7 +59,9 @@ func (j *Journaled) Load() (data []byte, changes [][]byte, found bool, err error
 	}
 	j.file.turn.Lock()
 	defer j.file.turn.Unlock()
-	j.base, j.exists, j.corruptCopies = nil, false, nil
+	j.base = nil
+	j.exists = false
+	j.corruptCopies = nil
 	var copies []journalCopy
 	paths := j.copies()
 	for _, path := range paths {

@@ -168,7 +168,10 @@ func (t *Table[V]) update(now time.Time, edit func(*Tx[V]) error) (_ Diff[V], ov
 	if tx.Changed() && !tx.versionSet {
 		tx.NextVersion(now)
 	}
-	confirms := slices.ContainsFunc(tx.unchanged, func(name string) bool { _, ok := t.unsaved[name]; return ok })
+	confirms := slices.ContainsFunc(tx.unchanged, func(name string) bool {
+		_, ok := t.unsaved[name]
+		return ok
+	})
 	if err != nil || !tx.Changed() && tx.version == base && !confirms && !(tx.persist && t.dirty) {
 		return Diff[V]{}, false, err
 	}
@@ -207,7 +210,9 @@ func (t *Table[V]) rebaseLocked(tx *Tx[V], base *protocol.DataVersion) {
 
 // saveLocked writes the table as it is after tx. It releases mu meanwhile.
 func (t *Table[V]) saveLocked(tx *Tx[V], revision int64) (err error) {
-	edits, unsaved, dirty := make(map[string]*entry[V]), t.unsaved, t.dirty
+	edits := make(map[string]*entry[V])
+	unsaved := t.unsaved
+	dirty := t.dirty
 	for name := range unsaved {
 		edits[name] = t.entry(name)
 	}

@@ -61,7 +61,9 @@ func (t *Table[V]) Lead(epoch int64) {
 func (t *Table[V]) Follow() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.leading, t.diverged, t.unlogged = false, true, nil
+	t.leading = false
+	t.diverged = true
+	t.unlogged = nil
 	t.hasUnlogged.Store(false)
 }
 

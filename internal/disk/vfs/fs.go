@@ -52,8 +52,14 @@ type Disk interface {
 // On returns a copy of d whose writes and syncs suffer the faults of disk. Call it before Tracked.
 func (d FS) On(disk Disk) FS {
 	syncFile, syncDir := d.SyncFile, d.SyncDir
-	d.SyncFile = func(f *os.File) error { disk.BeforeSync(); return syncFile(f) }
-	d.SyncDir = func(path string) error { disk.BeforeSync(); return syncDir(path) }
+	d.SyncFile = func(f *os.File) error {
+		disk.BeforeSync()
+		return syncFile(f)
+	}
+	d.SyncDir = func(path string) error {
+		disk.BeforeSync()
+		return syncDir(path)
+	}
 	d.BeforeWrite = func(_, path string) error { return disk.BeforeWrite(path) }
 	return d
 }

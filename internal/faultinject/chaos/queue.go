@@ -39,7 +39,9 @@ type visit struct {
 // rec.Body is a batch body. If twice is true, the caller appends the record or batch twice. It
 // calls done with the result of the append.
 func (e Hooks) Entering(rec *message.Record, batch bool) (twice bool, done func(error)) {
-	r, b, items := e.current(), e.Broker, itemsOf(rec.Topic, rec.Properties, rec.Body, batch)
+	r := e.current()
+	b := e.Broker
+	items := itemsOf(rec.Topic, rec.Properties, rec.Body, batch)
 	queue := message.Queue{Topic: strings.Clone(rec.Topic), BrokerName: b.Env().Name, QueueID: int(rec.QueueID)}
 	offset := b.NextOffset(queue.Topic, queue.QueueID) // a concurrent append only makes a hold begin early
 	e.mu.Lock()

@@ -203,7 +203,9 @@ func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs
 			delete(t.failed, m.content)
 			m.reached, m.unrepeated = m.reached|m.unrepeated, 0
 			again := *m
-			again.identity, again.served, m.faults = it.identity, false, 0
+			again.identity = it.identity
+			again.served = false
+			m.faults = 0
 			msgs = append(msgs, &again)
 		} else if open {
 			msgs = append(msgs, t.add(r.spec, q, it))

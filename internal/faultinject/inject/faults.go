@@ -232,7 +232,9 @@ func (h *Handle) Hits() int {
 func (h *Handle) Wait(ctx context.Context, hits int) error {
 	for {
 		h.mu.Lock()
-		have, removed, changed := h.hits, h.removed, h.changed
+		have := h.hits
+		removed := h.removed
+		changed := h.changed
 		h.mu.Unlock()
 		switch {
 		case removed:

@@ -32,7 +32,10 @@ type segment struct {
 
 // set changes the link, and lets held segments depart if it is no longer silent.
 func (q *queue) set(traffic Traffic, silent, unheard bool, delay time.Duration) {
-	q.traffic, q.silent, q.unheard, q.delay = traffic, silent, unheard, delay
+	q.traffic = traffic
+	q.silent = silent
+	q.unheard = unheard
+	q.delay = delay
 	if !unheard {
 		q.unacked = 0
 	}

@@ -89,6 +89,8 @@ func (e Entry) Supersedes(group, topic string, at time.Time) bool {
 
 // HasDefaults reports whether a consumer group has the settings of its first use, apart from its request modes.
 func HasDefaults(c protocol.GroupConfig) bool {
-	c.RequestModes, c.Subscribed, c.Records = nil, protocol.LastSubscription{}, nil
+	c.RequestModes = nil
+	c.Subscribed = protocol.LastSubscription{}
+	c.Records = nil
 	return reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name))
 }

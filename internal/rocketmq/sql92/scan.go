@@ -35,7 +35,9 @@ func (s *scanner) fail(at int, cause string) {
 	if s.err == nil {
 		s.err = s.errorAt(at, cause)
 	}
-	s.kind, s.at, s.end = tokenEnd, len(s.src), len(s.src)
+	s.kind = tokenEnd
+	s.at = len(s.src)
+	s.end = len(s.src)
 }
 
 func (s *scanner) next() {

@@ -39,7 +39,9 @@ func (n *Network) reviewLocked() []ending {
 	var ends []ending
 	for s := range n.sessions {
 		if n.linkLocked(s).Cut {
-			s.clientGone, s.serverGone, s.reset = true, true, true
+			s.clientGone = true
+			s.serverGone = true
+			s.reset = true
 		}
 		if s.clientGone || s.serverGone || s.stream != nil {
 			ends = append(ends, n.verdictLocked(s))

@@ -131,7 +131,9 @@ func (f *forward) observe(ctx context.Context) {
 				f.groups[name] = g
 			}
 			at, _ := b.Group(name)
-			g.online, g.handler, g.broadcasts = true, g.handler || at.Passive, at.Model == protocol.Broadcasting
+			g.online = true
+			g.handler = g.handler || at.Passive
+			g.broadcasts = at.Model == protocol.Broadcasting
 			for _, m := range at.Members {
 				for _, s := range m.Subscriptions {
 					g.topics[s.Topic] = true

@@ -142,7 +142,9 @@ func inspectGroup(ctx context.Context, c *pocketmq.Cluster, name string) groupSt
 	}
 	for m, err := range c.Scheduled(ctx) { // also covers consumers that do not use the cluster's logger
 		if err == nil && m.RetryGroup == name {
-			g.retries, g.lastRetry, g.Attempt = g.retries+1, m.Due, max(g.Attempt, m.ReconsumeTimes)
+			g.retries = g.retries + 1
+			g.lastRetry = m.Due
+			g.Attempt = max(g.Attempt, m.ReconsumeTimes)
 			g.LastError = cmp.Or(g.LastError, m.LastError())
 		}
 	}

@@ -435,7 +435,10 @@ func (p *pullConsumer) Assign(topic string, queues []*primitive.MessageQueue) er
 }
 
 func (p *pullConsumer) SeekOffset(queue *primitive.MessageQueue, offset int64) {
-	if err := p.apply(call{do: func() error { p.PullConsumer.SeekOffset(queue, offset); return nil }}); err != nil {
+	if err := p.apply(call{do: func() error {
+		p.PullConsumer.SeekOffset(queue, offset)
+		return nil
+	}}); err != nil {
 		p.t.Errorf("%v", err) // the official one has no error to give
 	}
 }

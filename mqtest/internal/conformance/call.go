@@ -69,7 +69,10 @@ func callCases() []transportCase {
 			w := t.stubWorld()
 			begun, ended := w.hold("PullMessage", "SendMessage", "GetMaxOffset", "UpdateConsumerOffset")
 			calls := []func(context.Context) error{
-				func(ctx context.Context) error { _, err := pull(ctx, w.conn); return err }, // the first of the connection
+				func(ctx context.Context) error {
+					_, err := pull(ctx, w.conn)
+					return err
+				}, // the first of the connection
 				func(ctx context.Context) error {
 					_, err := w.conn.SendMessage(ctx, &protocol.SendMessageRequest{ProducerGroup: "P", Topic: "T", BornTime: time.UnixMilli(1)})
 					return err

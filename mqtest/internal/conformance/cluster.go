@@ -275,7 +275,11 @@ func startCases() []transportCase {
 			for i := range 4 {
 				t.group(c, fmt.Sprintf("G%d", i), "the consumer pulls", shared(1, 4))
 			}
-			closed := spawn(func() (time.Duration, error) { start := time.Now(); err := c.Close(); return time.Since(start), err })
+			closed := spawn(func() (time.Duration, error) {
+				start := time.Now()
+				err := c.Close()
+				return time.Since(start), err
+			})
 			r := await(t, closed, "return of Close")
 			t.ok(r.err, "close")
 			if r.v > 5*time.Second {

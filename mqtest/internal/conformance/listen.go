@@ -111,7 +111,9 @@ func listenCases() []transportCase {
 		}},
 		{"closing a listener cancels requests in flight and waits for their handlers", func(t *transportTest) {
 			w := t.stubWorld()
-			begun, ended, release := make(chan *stubSession, 1), make(chan struct{}), make(chan struct{})
+			begun := make(chan *stubSession, 1)
+			ended := make(chan struct{})
+			release := make(chan struct{})
 			var returned atomic.Bool
 			w.serve = func(ctx context.Context, s *stubSession, _ string, _ any) (any, error) {
 				begun <- s
@@ -123,9 +125,15 @@ func listenCases() []transportCase {
 			}
 			called := spawn(func() (*protocol.PullMessageResponse, error) { return pull(t.Context(), w.conn) })
 			s := await(t, begun, "the request at the server")
-			closed := spawn(func() (bool, error) { err := w.listener.Close(); return returned.Load(), err })
+			closed := spawn(func() (bool, error) {
+				err := w.listener.Close()
+				return returned.Load(), err
+			})
 			await(t, ended, "cancellation of the handler's ctx")
-			again := spawn(func() (bool, error) { err := w.listener.Close(); return returned.Load(), err })
+			again := spawn(func() (bool, error) {
+				err := w.listener.Close()
+				return returned.Load(), err
+			})
 			close(release)
 			for _, c := range []<-chan result[bool]{closed, again} {
 				r := await(t, c, "return of Close")

@@ -28,7 +28,10 @@ func brokerExchanges() []exchange {
 	topic := protocol.TopicConfig{Name: "T", ReadQueues: 1, WriteQueues: 2, Perm: 6, Order: true, SysFlag: 1}
 	page := &protocol.Page{First: 1, Most: 2, Version: protocol.DataVersion{StateVersion: 1, Timestamp: 2, Counter: 3}}
 	group := protocol.DefaultGroupConfig("G")
-	group.ConsumeMessageOrderly, group.BrokerID, group.GroupSysFlag, group.Attributes = true, 1, 2, map[string]string{"a": "b"}
+	group.ConsumeMessageOrderly = true
+	group.BrokerID = 1
+	group.GroupSysFlag = 2
+	group.Attributes = map[string]string{"a": "b"}
 	return []exchange{
 		{"SendMessage", &protocol.SendMessageRequest{
 			ProducerGroup: "P", Topic: "主题", DefaultTopic: "TBW102", DefaultTopicQueues: 4, QueueID: 1, SysFlag: 4, BornTime: at, Flag: 9,

@@ -168,7 +168,9 @@ func (c *cursors) put(cur cursor) {
 // drop releases a cursor's buffer.
 func (c *cursors) drop(cur *cursor) {
 	c.recycle(cur.memory)
-	cur.memory, cur.buf, cur.at = nil, nil, 0
+	cur.memory = nil
+	cur.buf = nil
+	cur.at = 0
 }
 
 func (c *cursors) newBuffer() *scanBuffer {

@@ -199,7 +199,9 @@ func (f *FoundFile) readHeader() error {
 	if h.Format > FileFormat {
 		return fmt.Errorf("commit log file %s has format %d, this build reads %d; upgrade pocketmq: %w", f.Path, h.Format, FileFormat, ErrNewerFormat)
 	}
-	f.Header, f.HeadSize, f.synced = h, n, proves
+	f.Header = h
+	f.HeadSize = n
+	f.synced = proves
 	return nil
 }
 

@@ -265,5 +265,7 @@ func (x *Extents) Clear() error {
 func (x *Extents) restart(next uint32) {
 	x.Mu.Lock()
 	defer x.Mu.Unlock()
-	x.Next, x.chunk, x.chunkAt = next, nil, 0
+	x.Next = next
+	x.chunk = nil
+	x.chunkAt = 0
 }

@@ -239,7 +239,9 @@ func (t Trim) Apply() bool {
 	}
 	q.min, q.first = t.Min, t.First
 	if t.Min == end {
-		q.base, q.blocks, q.tail = end, nil, nil
+		q.base = end
+		q.blocks = nil
+		q.tail = nil
 		return true
 	}
 	q.base += int64(t.blocks) * BlockUnits

@@ -105,7 +105,9 @@ func (c *Survivors) keep(first, last int64) {
 
 // Sweep applies the sweep at a position.
 func (c *Survivors) Sweep(w *Sweep, position int64) {
-	c.Floor, c.SweptAt, c.Keyed = max(c.Floor, w.Floor), position, c.Keyed || !w.Carries
+	c.Floor = max(c.Floor, w.Floor)
+	c.SweptAt = position
+	c.Keyed = c.Keyed || !w.Carries
 	c.Want, c.From = w.Survivors, w.From
 	c.List = slices.Delete(c.All(), 0, len(c.below(w.From)))
 	c.sorted = len(c.List)
@@ -318,7 +320,10 @@ func (q *Queue) KeepSurvivors(first, last int64) {
 		return
 	}
 	if c.SweptAt > last { // the original records that are left take over
-		c.Floor, c.SweptAt, c.Want, c.From = 0, 0, 0, 0
+		c.Floor = 0
+		c.SweptAt = 0
+		c.Want = 0
+		c.From = 0
 	}
 	c.keep(first, last)
 }

@@ -117,7 +117,11 @@ func (t *Table) All() []*Queue {
 func (t *Table) Replace(list []*Queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.byKey, t.byTopic, t.list, t.vacant, t.light = nil, nil, nil, nil, 0
+	t.byKey = nil
+	t.byTopic = nil
+	t.list = nil
+	t.vacant = nil
+	t.light = 0
 	for _, q := range list {
 		t.addLocked(q)
 	}

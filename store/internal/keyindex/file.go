@@ -201,7 +201,10 @@ func (x *Index) adopt(st State, files []*vfs.NumberedFile) {
 	}
 	x.Mu.Lock()
 	defer x.Mu.Unlock()
-	x.Files, x.runs, x.sealed, x.table = files, runs, nil, Table{}
+	x.Files = files
+	x.runs = runs
+	x.sealed = nil
+	x.table = Table{}
 	for i, t := range st.Tables {
 		if i > 0 {
 			x.sealLocked()

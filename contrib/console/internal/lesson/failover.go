@@ -119,7 +119,9 @@ func (r *Run) strike(name string, how failure) func(context.Context) (outcome, e
 func (r *Run) replaceMaster(ctx context.Context, old *pocketmq.Broker, strike failure) (outcome, error) {
 	defer r.silent.Store(false)
 	name, replicas := old.Name(), old.Status().Slaves
-	from, before, epoch := r.ledger.next(), r.total(), old.Status().Epoch
+	from := r.ledger.next()
+	before := r.total()
+	epoch := old.Status().Epoch
 	heal := sync.OnceFunc(r.healLinks)
 	defer heal()
 	if err := strike(ctx, old); err != nil {

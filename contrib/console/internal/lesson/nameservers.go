@@ -127,7 +127,9 @@ func (r *Run) freeze(ctx context.Context) (outcome, error) {
 }
 
 func (r *Run) thaw(ctx context.Context) (outcome, error) {
-	from, began, before := r.ledger.next(), time.Now(), r.total()
+	from := r.ledger.next()
+	began := time.Now()
+	before := r.total()
 	if r.Cluster.Broker("broker-b", 0).Paused() {
 		if err := r.cfg.Act(say("%s was resumed.", "broker-b/0"), func() error { return r.Cluster.Resume("broker-b", 0) }); err != nil {
 			return outcome{}, err

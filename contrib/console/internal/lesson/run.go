@@ -80,10 +80,16 @@ func (l Lesson) Start(ctx context.Context, cfg Config) (_ *Run, err error) {
 	r := &Run{Lesson: l, cfg: cfg, consumers: make(map[string]*pocketmq.Consumer), begin: make(chan int, 1)}
 	r.started = make(map[string]*pocketmq.Consumer)
 	c := l.cluster
-	c.Name, c.Logger, c.OnEvent = "Lesson", cfg.Logger, r.onEvent
+	c.Name = "Lesson"
+	c.Logger = cfg.Logger
+	c.OnEvent = r.onEvent
 	// Shorter than RocketMQ's, so that a step takes seconds.
 	t := &c.Timings
-	t.OffsetPersist, t.RouteRefresh, t.Rebalance, t.PullErrorDelay, t.PullSuspend = 250*time.Millisecond, time.Second, 2*time.Second, 500*time.Millisecond, 2*time.Second
+	t.OffsetPersist = 250 * time.Millisecond
+	t.RouteRefresh = time.Second
+	t.Rebalance = 2 * time.Second
+	t.PullErrorDelay = 500 * time.Millisecond
+	t.PullSuspend = 2 * time.Second
 	t.RetryLevels = []time.Duration{time.Second}
 	if r.Cluster, err = pocketmq.StartCluster(ctx, c); err != nil {
 		return nil, err
@@ -202,7 +208,9 @@ func (r *Run) take(ctx context.Context, i int) {
 		s.State, s.Result = "failed", i18n.Verbatim(err.Error())
 		return
 	}
-	s.State, s.Result, s.Figures = "done", o.text, o.figures
+	s.State = "done"
+	s.Result = o.text
+	s.Figures = o.figures
 	if !last {
 		r.state[i+1].State = "ready"
 	}

@@ -75,7 +75,10 @@ func (r *Run) handlerOf(name string) func(context.Context, []*pocketmq.MessageEx
 
 // join starts a member of the consumer group. A nil cfg.Handler is r.handlerOf(name).
 func (r *Run) join(ctx context.Context, name string, cfg pocketmq.ConsumerConfig) error {
-	cfg.Group, cfg.InstanceName, cfg.From, cfg.Subscriptions = group, name, pocketmq.FromFirstOffset, map[string]pocketmq.Filter{topic: {}}
+	cfg.Group = group
+	cfg.InstanceName = name
+	cfg.From = pocketmq.FromFirstOffset
+	cfg.Subscriptions = map[string]pocketmq.Filter{topic: {}}
 	if cfg.Handler == nil {
 		cfg.Handler = r.handlerOf(name)
 	}

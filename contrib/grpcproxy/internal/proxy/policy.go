@@ -47,8 +47,13 @@ func PolicyOf(strict, strictBrokers bool) Policy {
 	p := Policy{MinWait: ApacheMinWait, MaxWait: ApacheMaxWait, PushWait: ApacheMaxWait, PushBatch: protocol.MaxPopMessages,
 		RefuseMistakes: true, IgnoreSDKFaults: true, JoinQueues: true}
 	if strictBrokers {
-		p.NeedDeclarations, p.NeedSettings, p.ApacheFields = true, true, true
-		p.JumpHash, p.LeavingUsesAttempt, p.CheckExpiry, p.EndOnce = true, true, true, true
+		p.NeedDeclarations = true
+		p.NeedSettings = true
+		p.ApacheFields = true
+		p.JumpHash = true
+		p.LeavingUsesAttempt = true
+		p.CheckExpiry = true
+		p.EndOnce = true
 	}
 	return p
 }

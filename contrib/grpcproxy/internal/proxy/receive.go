@@ -246,7 +246,13 @@ func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMes
 		return err == nil && resp.HasMessages, nil // the group may have no retry topic
 	})
 	if waiting {
-		own.Topic, own.QueueID, own.Poll, own.Expression, own.ExpressionType, own.Order, own.AttemptID = retry, protocol.AllQueues, 0, "", "", false, ""
+		own.Topic = retry
+		own.QueueID = protocol.AllQueues
+		own.Poll = 0
+		own.Expression = ""
+		own.ExpressionType = ""
+		own.Order = false
+		own.AttemptID = ""
 		own.LiteClient = ""
 	}
 	if own.LiteClient == "" {

@@ -101,7 +101,9 @@ func (s *Session) End(ctx context.Context, topic, id string, state protocol.Tran
 		}
 		s.transactions.put(topic, id, at)
 	}
-	q.TableIndex, q.Position, q.FromCheck = at.index, at.position, at.checked
+	q.TableIndex = at.index
+	q.Position = at.position
+	q.FromCheck = at.checked
 	_, err = produce.CallMaster(ctx, &s.producer, at.broker, q)
 	if !s.proxy.cfg.Policy.EndOnce {
 		return err

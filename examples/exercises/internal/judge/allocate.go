@@ -104,7 +104,9 @@ func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []strin
 		return err
 	}
 	defer c.Close()
-	members, waiting, chart := make(map[string]*pocketmq.Consumer), r.names()[:10], walk.Owners{Clock: r.clock}
+	members := make(map[string]*pocketmq.Consumer)
+	waiting := r.names()[:10]
+	chart := walk.Owners{Clock: r.clock}
 	join := func() (name string, err error) {
 		name, waiting = waiting[0], waiting[1:]
 		members[name], err = c.StartConsumer(r.ctx, pocketmq.ConsumerConfig{
@@ -137,7 +139,9 @@ func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []strin
 		if err != nil || !r.sleep(5*time.Second) {
 			break
 		}
-		after, moved, needless := a.owners(subject, assignments(members)), 0, 0
+		after := a.owners(subject, assignments(members))
+		moved := 0
+		needless := 0
 		for _, q := range slices.SortedFunc(maps.Keys(after), pocketmq.MessageQueue.Compare) {
 			if after[q] == before[q] {
 				continue

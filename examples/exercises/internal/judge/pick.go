@@ -125,7 +125,9 @@ func playPick(r *run, newPicker func() Picker) (err error) {
 	}
 	s.periods = pickFaults(r)
 	var waited time.Duration
-	scored, even, shares := 0, 0, make(map[pocketmq.MessageQueue]int)
+	scored := 0
+	even := 0
+	shares := make(map[pocketmq.MessageQueue]int)
 	for n := 0; r.sleep(pause) && r.clock.Now() < pickEnd; n++ {
 		began := r.clock.Now()
 		q := s.send(fmt.Sprint(n))
@@ -152,7 +154,9 @@ func playPick(r *run, newPicker func() Picker) (err error) {
 		s.use(broker)
 	}
 	r.update(func(res *result) {
-		res.score, res.sender, res.faults = float64(waited.Milliseconds())/float64(max(scored, 1)), s.record, s.periods
+		res.score = float64(waited.Milliseconds()) / float64(max(scored, 1))
+		res.sender = s.record
+		res.faults = s.periods
 	})
 	return nil
 }
