@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -117,10 +117,7 @@ func Run(ctx context.Context, from, to pocketmq.AdminConfig, opts Options) (*Rep
 
 // temporary reports whether an error may end with a failover, a restart or less load.
 func temporary(err error) bool {
-	return slices.ContainsFunc([]error{
-		protocol.ErrUnreachable, protocol.ErrTimeout, context.DeadlineExceeded, protocol.ErrUnknownOutcome,
-		protocol.ErrNotMaster, protocol.ErrNotEnoughReplicas, protocol.ErrBrokerBusy, protocol.ErrNoRoute,
-	}, func(kind error) bool { return errors.Is(err, kind) })
+	return client.Classify(err).Has(client.Outage | client.TimedOut | client.TooFewReplicas | client.Overloaded | client.NoRoute)
 }
 
 // withCause makes err match ctx's error if ctx has ended.

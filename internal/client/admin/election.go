@@ -119,16 +119,15 @@ func callMasterWithin[R any](ctx context.Context, a *Admin, m master, q protocol
 
 // mayBeElection reports whether a change of master can explain err, and q may be repeated.
 func mayBeElection(q protocol.Request, err error) bool {
-	if errors.Is(err, protocol.ErrNotMaster) || errors.Is(err, protocol.ErrNotEnoughReplicas) {
+	failure := client.Classify(err)
+	if failure.Has(client.NotMaster | client.TooFewReplicas) {
 		return true
 	}
 	switch q.(type) {
 	case *protocol.ConsumerSendMsgBackRequest, *protocol.ResumeCheckHalfMessageRequest: // each would store a message
-		return errors.Is(err, protocol.ErrUnreachable) && !errors.Is(err, protocol.ErrUnknownOutcome)
+		return failure.Has(client.Outage) && !failure.MayHaveEffect
 	}
-	code := client.ErrorCode(err)
-	return errors.Is(err, protocol.ErrUnreachable) || errors.Is(err, protocol.ErrUnknownOutcome) || code == protocol.GoAway ||
-		code == protocol.ServiceNotAvailable && !errors.Is(err, protocol.ErrDiskFull) && !errors.Is(err, protocol.ErrFenced)
+	return failure.Has(client.Outage)
 }
 
 // callUntilReplaced makes one attempt. It leaves an unresponsive master once another is registered.

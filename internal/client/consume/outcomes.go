@@ -9,6 +9,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -236,7 +237,7 @@ func (ow *outcomeWaiter) renew(h *heldQueue, round time.Time) (served bool) {
 		if o.renewedIn.Equal(round) {
 			continue
 		}
-		if temporary(o.renew(ow.tasks.settleCtx)) { // store notices a lost message
+		if worthRepeating(o.renew(ow.tasks.settleCtx)) { // store notices a lost message
 			return false
 		}
 		o.renewedIn = round
@@ -274,7 +275,7 @@ func (ow *outcomeWaiter) makeDue(h *heldQueue) (lacksMaster bool) {
 	for _, line := range h.outcomes.lines {
 		for _, o := range line {
 			o.due = time.Time{}
-			lacksMaster = lacksMaster || movedAway(o.refusal)
+			lacksMaster = lacksMaster || client.Classify(o.refusal).MasterMayHaveChanged()
 		}
 	}
 	return lacksMaster

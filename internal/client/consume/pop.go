@@ -163,14 +163,9 @@ func (pp *popper) failed(ctx context.Context, h *heldQueue, err error) {
 		log = pp.log.Warn
 	}
 	log("pop failed, trying again", "queue", h.queue, "error", err)
-	if movedAway(err) || errors.Is(err, protocol.ErrNoRoute) {
+	if client.Classify(err).MasterMayHaveChanged() || errors.Is(err, protocol.ErrNoRoute) {
 		pp.brokers.refresh(ctx, h.queue.Topic)
 	}
-}
-
-// movedAway reports whether err suggests that the broker group has another master now.
-func movedAway(err error) bool {
-	return err != nil && (!client.IsServerError(err) || errors.Is(err, protocol.ErrNotMaster))
 }
 
 // poppableLocked reports whether h, which came off the ready list, may be popped now.

@@ -153,7 +153,7 @@ func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack, urgency 
 		var first error
 		for _, a := range batch {
 			err := pp.callForReceipt(ctx, a, sendOnly(&protocol.AckMessageRequest{Ack: a, Deferrable: deferrable}))
-			if movedAway(err) {
+			if client.Classify(err).MasterMayHaveChanged() {
 				return err
 			}
 			first = cmp.Or(first, err)
@@ -197,7 +197,7 @@ func (pp *popper) acknowledgeConsumed(ctx context.Context, h *heldQueue, acks []
 
 func (pp *popper) acknowledgeAndCount(ctx context.Context, acks []protocol.Ack, urgency ackUrgency) error {
 	refused, err := pp.acknowledge(ctx, acks, urgency)
-	if err == nil || refused > 0 && !movedAway(err) {
+	if err == nil || refused > 0 && !client.Classify(err).MasterMayHaveChanged() {
 		pp.count(&pp.stats.counters.Consumed, len(acks)-refused)
 	}
 	return err
@@ -251,7 +251,7 @@ func (pp *popper) callForReceipt(ctx context.Context, ack protocol.Ack, f func(c
 	for began, pause := time.Now(), popBackoff; ; pause = min(2*pause, pp.cfg.RouteRetry) {
 		addr, _ := pp.cfg.client.MasterAddr(broker)
 		err := pp.brokers.callMaster(ctx, broker, popTimeout, f)
-		if !movedAway(err) || ctx.Err() != nil || time.Since(began) >= ackPatience {
+		if !client.Classify(err).MasterMayHaveChanged() || ctx.Err() != nil || time.Since(began) >= ackPatience {
 			return err
 		}
 		pp.brokers.refresh(ctx, topic)
@@ -404,7 +404,7 @@ func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(contex
 		return settlementStored
 	case errors.Is(err, errOutcomeWaits):
 		return settlementWaiting
-	case !temporary(err):
+	case !worthRepeating(err):
 		pp.reportUnstored(h, err)
 		return settlementUnknown
 	}
@@ -412,7 +412,7 @@ func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(contex
 		ctx, cancel := context.WithTimeout(pp.tasks.settleCtx, pp.cfg.Invisible)
 		defer cancel()
 		defer context.AfterFunc(pp.tasks.ctx, func() { time.AfterFunc(leaveTimeout, cancel) })()
-		for temporary(err) && node.Sleep(ctx, pp.cfg.RouteRetry) == nil {
+		for worthRepeating(err) && node.Sleep(ctx, pp.cfg.RouteRetry) == nil {
 			if err = request(ctx); err == nil || errors.Is(err, errOutcomeWaits) {
 				return
 			}
@@ -426,8 +426,10 @@ func (pp *popper) reportUnstored(h *heldQueue, err error) {
 	pp.log.Warn("the result of popped messages was not stored, they are redelivered after their invisible time", "queue", h.queue, "error", err)
 }
 
-func temporary(err error) bool {
-	return movedAway(err) || errors.Is(err, protocol.ErrDiskFull) || errors.Is(err, protocol.ErrBrokerBusy)
+// worthRepeating reports whether an acknowledgement or a change of a receipt may succeed later.
+func worthRepeating(err error) bool {
+	failure := client.Classify(err)
+	return failure.MasterMayHaveChanged() || failure.Has(client.DiskFull|client.Overloaded)
 }
 
 // copyToRetry stores p as a dead letter or a retry. At RocketMQ's broker, which reports no limit, it
@@ -457,7 +459,7 @@ func (pp *popper) handBack(ctx context.Context, h *heldQueue, msgs []Popped) {
 	pp.persist(ctx, h, func(ctx context.Context) (err error) {
 		for ; len(msgs) > 0; msgs = msgs[1:] {
 			failure := pp.requestHandBack(ctx, pp.handBackRequest(msgs[0]))
-			if temporary(failure) {
+			if worthRepeating(failure) {
 				return failure
 			}
 			err = cmp.Or(err, failure)

@@ -67,7 +67,7 @@ func (pp *popper) storeOutcome(ctx context.Context, h *heldQueue, o *poppedOutco
 func (pp *popper) repeat(ctx context.Context, h *heldQueue, o *poppedOutcome) error {
 	ack := pp.latestAck(o)
 	err := o.request(ctx, ack)
-	if err == nil || temporary(err) {
+	if err == nil || worthRepeating(err) {
 		return err
 	}
 	expired := errors.Is(err, protocol.ErrInvalidReceipt) // a full disk refuses renewals too
@@ -75,7 +75,7 @@ func (pp *popper) repeat(ctx context.Context, h *heldQueue, o *poppedOutcome) er
 	switch {
 	case lost == nil && expired:
 		return o.request(ctx, pp.latestAck(o))
-	case lost == nil && o.dead, temporary(lost):
+	case lost == nil && o.dead, worthRepeating(lost):
 		return err
 	}
 	pp.table.mu.Lock()

@@ -83,7 +83,7 @@ func (p *Producer) deliverUntil(ctx context.Context, out *outgoing, until time.T
 			}
 		case errors.Is(err, protocol.ErrIllegalMessage): // invalid Target
 			return nil, err
-		case errors.Is(err, errNoMaster) && !out.req.Oneway:
+		case errors.Is(err, client.ErrNoMaster) && !out.req.Oneway:
 			d.routeErr = err
 			d.allowForElection()
 			d.pauseUnless(p.renewRoute(out.budget, out.req.Topic))
@@ -110,7 +110,7 @@ func (d *delivery) ended() bool {
 }
 
 // choose selects the queue of the next attempt, on another broker if the target allows
-// it. errNoMaster is temporary.
+// it. client.ErrNoMaster is temporary.
 func (d *delivery) choose() (err error) {
 	fixed := d.out.target.fixed()
 	if fixed && len(d.tried) > 0 {
@@ -206,17 +206,19 @@ func (d *delivery) prepareRetry(err error) bool {
 	if d.out.reply != nil && errors.Is(err, protocol.ErrNotFound) {
 		return d.seekRequester()
 	}
-	failover := failingOver(err) && !d.out.req.Oneway
+	failure := client.Classify(err)
+	failover := failure.FailingOver() && !d.out.req.Oneway
 	if !failover {
 		d.used++
 	}
-	if !retriable(err) {
+	if !failure.OtherBrokerMayAccept() || errors.Is(err, protocol.ErrMessageTooLarge) || errors.Is(err, protocol.ErrAccessDenied) {
+		// A transport can refuse a request for its size or credentials too.
 		return false
 	}
-	if routeSuspect(err) {
+	if failure.BrokerFailed() {
 		d.p.client.Suspect()
 	}
-	if d.out.transactional() && uncertain(err) {
+	if d.out.transactional() && failure.MayHaveEffect {
 		// A retry could leave two prepared records, and a check would commit the second.
 		d.out.maybeStored = true
 		return false
@@ -224,7 +226,7 @@ func (d *delivery) prepareRetry(err error) bool {
 	switch {
 	case failover || len(d.skipped) > 0:
 		d.skipGroup(err)
-	case d.out.relayed && client.IsServerError(err) && !errors.Is(err, protocol.ErrNotMaster) && (d.out.target.fixed() || oneBroker(d.route)):
+	case d.out.relayed && !failure.MasterMayHaveChanged() && (d.out.target.fixed() || oneBroker(d.route)):
 		return false // the proxy's client retries that broker itself
 	case d.used < d.attempts && d.sameGroupNext(err):
 		d.awaitNewMaster(err)
@@ -241,7 +243,7 @@ func (d *delivery) skipGroup(err error) {
 		return
 	}
 	d.skipped = nil
-	if failingOver(err) && !errors.Is(err, protocol.ErrNotEnoughReplicas) {
+	if failure := client.Classify(err); failure.FailingOver() && !failure.Has(client.TooFewReplicas) {
 		d.allowForElection()
 	}
 	d.pauseUnless(d.masterChanged())
@@ -261,7 +263,7 @@ func (d *delivery) sameGroupNext(err error) bool {
 	if d.out.target.fixed() {
 		return true
 	}
-	return oneBroker(d.route) && (errors.Is(err, protocol.ErrNotMaster) || !client.IsServerError(err))
+	return oneBroker(d.route) && client.Classify(err).MasterMayHaveChanged()
 }
 
 // awaitNewMaster reloads the route. If the master is gone, it waits one attempt's share
@@ -357,16 +359,6 @@ func oneBroker(queues []message.Queue) bool {
 	return len(queues) > 0 && !slices.ContainsFunc(queues, func(q message.Queue) bool { return q.BrokerName != queues[0].BrokerName })
 }
 
-// failingOver reports whether a send was refused, with nothing stored, because its
-// broker group lacks a master or in-sync slaves, or its master is shutting down.
-func failingOver(err error) bool {
-	if errors.Is(err, errNoMaster) || errors.Is(err, protocol.ErrNotEnoughReplicas) || client.ErrorCode(err) == protocol.GoAway {
-		return true
-	}
-	var e *protocol.Error
-	return errors.As(err, &e) && e.Code == protocol.ServiceNotAvailable && strings.HasPrefix(e.Remark, protocol.RemarkRole)
-}
-
 // sendOnce sends to the master of the queue's broker group. ctx is the attempt's.
 func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 	p := d.p
@@ -374,7 +366,7 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 	queue := d.queue
 	addr := d.master
 	if addr == "" {
-		return nil, fmt.Errorf("broker %s has %w", queue.BrokerName, errNoMaster)
+		return nil, fmt.Errorf("broker %s has %w", queue.BrokerName, client.ErrNoMaster)
 	}
 	out.req.QueueID = queue.QueueID
 	if out.timer {
@@ -436,24 +428,4 @@ func (d *delivery) waitsToTheEnd(conn protocol.Conn) bool {
 // mayHave reports whether an earlier attempt at a broker group got no response.
 func (d *delivery) mayHave(broker string) bool {
 	return slices.ContainsFunc(d.tried, func(a attempt) bool { return a.broker == broker && errors.Is(a.err, protocol.ErrUnknownOutcome) })
-}
-
-// retriable is true for transport failures and Java's retryResponseCodes, except a denial
-// and a refusal for size.
-func retriable(err error) bool {
-	if errors.Is(err, protocol.ErrAccessDenied) || errors.Is(err, protocol.ErrMessageTooLarge) {
-		return false
-	}
-	switch client.ErrorCode(err) {
-	case protocol.TopicNotExist, protocol.SystemBusy, protocol.NoPermission, protocol.NoBuyerID, protocol.NotInCurrentUnit:
-		return true
-	}
-	return routeSuspect(err)
-}
-
-// routeSuspect reports whether err may be due to a change of master.
-func routeSuspect(err error) bool {
-	code := client.ErrorCode(err)
-	return !client.IsServerError(err) || code == protocol.ServiceNotAvailable || code == protocol.GoAway ||
-		code == protocol.SystemError && !errors.Is(err, protocol.ErrAccessDenied)
 }

@@ -101,9 +101,9 @@ func (p *Producer) report(ctx context.Context, out *outgoing, broker string, sto
 	switch {
 	case err == nil || stored:
 	case client.IsServerError(err):
-		failed = retriable(err)
+		failed = client.Classify(err).OtherBrokerMayAccept()
 		reachable = !failed || out.async // an asynchronous send does not judge reachability here
-	case errors.Is(err, errNoMaster) || p.ctx.Err() != nil || ended(ctx, now):
+	case errors.Is(err, client.ErrNoMaster) || p.ctx.Err() != nil || ended(ctx, now):
 		// Cancelled or never sent: not the broker's fault.
 	default:
 		failed, reachable = true, !table.cfg.Detect

@@ -24,15 +24,17 @@ func callMaster[R any](ctx context.Context, p *Producer, broker string, q protoc
 		var err error
 		addr, ok := p.client.MasterAddr(broker)
 		if !ok {
-			err = fmt.Errorf("broker %q has %w", truncate.Name(broker), errNoMaster)
+			err = fmt.Errorf("broker %q has %w", truncate.Name(broker), client.ErrNoMaster)
 		} else if resp, err = client.Call(budget, p.client, addr, q); err == nil {
 			return resp, nil
 		}
-		again := unavailable(err) && p.ctx.Err() == nil
+		failure := client.Classify(err)
+		mayPass := failure.Has(client.Outage|client.TooFewReplicas|client.Overloaded) || fromApacheSlave(err)
+		again := mayPass && !failure.MayHaveEffect && p.ctx.Err() == nil
 		if again {
 			p.renewRoute(budget, q.Info().Topic)
 			again = node.Sleep(budget, pause) == nil
-		} else if routeSuspect(err) {
+		} else if failure.BrokerFailed() {
 			p.client.Suspect()
 		}
 		if !again || budget.Err() != nil {
@@ -41,24 +43,8 @@ func callMaster[R any](ctx context.Context, p *Producer, broker string, q protoc
 	}
 }
 
-// unavailable reports whether a request had no effect, and may succeed later.
-func unavailable(err error) bool {
-	var e *protocol.Error
-	if !errors.As(err, &e) {
-		return !uncertain(err)
-	}
-	apacheSlave := e.Code == protocol.SlaveNotAvailable && e.Remark == ""
-	return failingOver(err) || e.Code == protocol.SystemBusy || apacheSlave
-}
-
-// uncertain reports whether a failed request may have been stored.
-func uncertain(err error) bool {
-	if !client.IsServerError(err) {
-		return !errors.Is(err, protocol.ErrUnreachable)
-	}
-	switch client.ErrorCode(err) {
-	case protocol.SystemError, protocol.ServiceNotAvailable:
-		return !failingOver(err) && !errors.Is(err, protocol.ErrDiskFull)
-	}
-	return false
+// fromApacheSlave holds only outside sends, for which this response means "stored".
+func fromApacheSlave(err error) bool {
+	response, ok := errors.AsType[*protocol.Error](err)
+	return ok && response.Code == protocol.SlaveNotAvailable && response.Remark == ""
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/recall"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
@@ -54,7 +55,7 @@ func (d *delivery) coverEarlierAttempts(res *Result) {
 	}
 	var brokers []string
 	for _, a := range d.tried {
-		if uncertain(a.err) {
+		if client.Classify(a.err).MayHaveEffect {
 			brokers = append(brokers, a.broker)
 		}
 	}

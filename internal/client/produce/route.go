@@ -35,9 +35,6 @@ type Target struct {
 // fixed reports whether retries must use the same queue.
 func (t Target) fixed() bool { return t.Queue != nil || t.selector != nil || t.key != "" }
 
-// errNoMaster means that the routes have no master address for a broker group.
-var errNoMaster = fmt.Errorf("no known master: %w", protocol.ErrUnreachable)
-
 // publishRoute returns the queues that a send may enter. An unknown topic uses the brokers
 // of the auto-creation template. That result is not cached, so the next send sees the
 // real route. Java: tryToFindTopicPublishInfo.
@@ -48,7 +45,7 @@ func (p *Producer) publishRoute(ctx context.Context, out *outgoing) ([]message.Q
 		if len(route.Publish) == 0 {
 			is := []error{protocol.ErrNoRoute}
 			if route.MissesMaster() {
-				is = append(is, errNoMaster)
+				is = append(is, client.ErrNoMaster)
 			}
 			return nil, protocol.Tagged(fmt.Sprintf("topic %q has no writable queue with a master: %s: %v",
 				topic, unwritable(route), protocol.ErrNoRoute), is...)
@@ -79,7 +76,7 @@ func (p *Producer) publishRoute(ctx context.Context, out *outgoing) ([]message.Q
 	}
 	err = client.Explain(ctx, err)
 	if template.MissesMaster() {
-		return nil, protocol.Tagged(err.Error()+"; the brokers that could create it have no master either", err, errNoMaster)
+		return nil, protocol.Tagged(err.Error()+"; the brokers that could create it have no master either", err, client.ErrNoMaster)
 	}
 	return nil, err
 }
@@ -115,7 +112,7 @@ func (p *Producer) choose(out *outgoing, queues []message.Queue, failed string) 
 		switch {
 		case slices.Contains(queues, *c.Queue):
 		case p.masterless(*c.Queue):
-			return message.Queue{}, fmt.Errorf("broker %s has %w", c.Queue.BrokerName, errNoMaster)
+			return message.Queue{}, fmt.Errorf("broker %s has %w", c.Queue.BrokerName, client.ErrNoMaster)
 		default:
 			return message.Queue{}, fmt.Errorf("%w: queue %v is not a writable queue of its topic", protocol.ErrIllegalMessage, *c.Queue)
 		}

@@ -235,8 +235,7 @@ func (t *Table) retry(ctx context.Context, f func() error) error {
 		if first.IsZero() {
 			first = time.Now()
 		}
-		transient := errors.Is(err, protocol.ErrUnreachable) || errors.Is(err, protocol.ErrNotMaster) || errors.Is(err, protocol.ErrUnknownOutcome) ||
-			errors.Is(err, protocol.ErrTimeout) || errors.Is(err, context.DeadlineExceeded)
+		transient := client.Classify(err).Has(client.Outage | client.TimedOut)
 		if !transient || time.Since(first) >= t.cfg.Timeout {
 			return err
 		}

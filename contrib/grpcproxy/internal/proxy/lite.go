@@ -173,7 +173,7 @@ func (s *Session) syncAll(ctx context.Context, set *liteSet, route *client.Route
 		switch {
 		case err == nil:
 			reached = append(reached, broker)
-		case transient(err) || errors.Is(err, protocol.ErrNoRoute):
+		case isOutage(err) || errors.Is(err, protocol.ErrNoRoute):
 			failed = err
 		default:
 			refused = err

@@ -269,17 +269,12 @@ func callAny[R any](ctx context.Context, s *Session, by *client.Client, topic st
 		call, cancel := context.WithTimeout(ctx, callTimeout/3)
 		resp, err = client.Call(call, by, addr, q)
 		cancel()
-		if !transient(err) {
+		if !isOutage(err) {
 			return resp, err
 		}
 	}
 	_, _ = s.client.Renew(ctx, cmp.Or(topic, message.AutoCreateTopic)) // for the next call
 	return nil, err
-}
-
-// transient reports whether a call failed because of an outage or a failover.
-func transient(err error) bool {
-	return errors.Is(err, protocol.ErrNotMaster) || errors.Is(err, protocol.ErrUnreachable) || errors.Is(err, protocol.ErrUnknownOutcome)
 }
 
 // cache holds settings that a session has read from brokers. Only the first read of a name
@@ -329,10 +324,10 @@ func (c *cache[V]) get(ctx context.Context, name string, fresh bool, read func(c
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	value, err := read(ctx)
-	for pause := client.FirstMasterPause; !known && transient(err) && node.Sleep(ctx, pause) == nil; pause = min(2*pause, client.MaxMasterPause) {
+	for pause := client.FirstMasterPause; !known && isOutage(err) && node.Sleep(ctx, pause) == nil; pause = min(2*pause, client.MaxMasterPause) {
 		value, err = read(ctx)
 	}
-	if known && transient(err) {
+	if known && isOutage(err) {
 		return old.value, nil
 	}
 	if err == nil {
@@ -344,3 +339,5 @@ func (c *cache[V]) get(ctx context.Context, name string, fresh bool, read func(c
 	delete(c.entries, name)
 	return value, err
 }
+
+func isOutage(err error) bool { return client.Classify(err).Has(client.Outage) }

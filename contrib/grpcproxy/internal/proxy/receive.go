@@ -148,7 +148,7 @@ func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery)
 			if n, err = s.deliverAll(ctx, &r, broker, all, deliver); n > 0 || err != nil {
 				return err
 			}
-		} else if transient(err) && ctx.Err() == nil {
+		} else if isOutage(err) && ctx.Err() == nil {
 			_, _ = s.client.Renew(ctx, topic) // the cached route stays
 			_ = node.Sleep(ctx, min(pause, time.Until(end)))
 			pause = min(2*pause, client.MaxMasterPause)
