@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/rand"
 
-	"github.com/pocketmq/pocketmq/internal/broker/incarnation"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -26,7 +25,7 @@ func (m *Metadata) Incarnation(topic string, queue int) string {
 	case c.Incarnation != "" || m.slave.Load():
 		return c.Incarnation
 	case message.IsLightQueue(topic) || message.IsSystemTopic(topic, m.env.Cluster, m.env.Name):
-		return cmp.Or(incarnation.Of(m.storage.Store(), topic, queue), Unrecorded)
+		return cmp.Or(deriveIncarnation(m.storage.Store(), topic, queue), Unrecorded)
 	}
 	return Unrecorded
 }
@@ -39,7 +38,7 @@ func (m *Metadata) OtherIncarnation(topic string, queue int, named string) bool 
 	if c, _ := m.Topics.Stored(topic); c.Incarnation != "" {
 		return c.Incarnation != named
 	}
-	return incarnation.IsOther(m.storage.Store(), topic, queue, named)
+	return isOfEarlierQueue(m.storage.Store(), topic, queue, named)
 }
 
 // RenewIncarnation follows the deletion of a topic's queues at a master. If a send has created the

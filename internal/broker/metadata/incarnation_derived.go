@@ -1,4 +1,4 @@
-package incarnation
+package metadata
 
 import (
 	"fmt"
@@ -8,9 +8,14 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// Of returns an incarnation of a queue, or "" if it never had a message. Retention changes the
+// Light queues and system topics have no stored config, so their incarnation is derived from the log.
+// It is "OFFSET@POSITION": the queue's message at that offset was stored at or before that position.
+// A queue that is created later lacks the offset, or has it at a later position. Replicas have the
+// same positions, so they agree.
+
+// deriveIncarnation returns an incarnation of a queue, or "" if it never had a message. Retention changes the
 // result, but earlier ones stay valid.
-func Of(st *store.Store, topic string, queue int) string {
+func deriveIncarnation(st *store.Store, topic string, queue int) string {
 	if units, _ := st.Units(topic, queue, st.MinOffset(topic, queue), 1); len(units) > 0 {
 		return fmt.Sprintf("%d@%d", units[0].Offset, units[0].Position)
 	}
@@ -20,9 +25,9 @@ func Of(st *store.Store, topic string, queue int) string {
 	return ""
 }
 
-// IsOther reports whether a result of Of is that of an earlier queue. It is false for any other
-// string, and once retention has deleted the offset from the new queue too.
-func IsOther(st *store.Store, topic string, queue int, named string) bool {
+// isOfEarlierQueue reports whether a derived incarnation is that of an earlier queue. It is false for
+// any other string, and once retention has deleted the offset from the new queue too.
+func isOfEarlierQueue(st *store.Store, topic string, queue int, named string) bool {
 	left, right, ok := strings.Cut(named, "@")
 	if !ok {
 		return false
