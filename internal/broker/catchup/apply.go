@@ -30,7 +30,7 @@ const (
 func (s *Service) run(ctx context.Context) {
 	for pause, joinPause := firstPause, firstPause; ; {
 		var joinAgain <-chan time.Time
-		if s.join(ctx) {
+		if s.joiner.attempt(ctx) {
 			joinAgain, joinPause = time.After(joinPause), min(2*joinPause, maxJoinPause)
 		}
 		err := s.applyAll(ctx, s.env.Node())
@@ -47,14 +47,14 @@ func (s *Service) run(ctx context.Context) {
 			case <-s.wake:
 				continue
 			case <-joinAgain:
-				s.refreshSources(ctx)
+				s.joiner.refreshSources(ctx)
 				continue
 			case <-ctx.Done():
 				return
 			}
 		}
-		stuck := errors.Is(err, protocol.ErrDiskFull) || errors.Is(err, protocol.ErrFenced) || !isResponse(err) && !errors.Is(err, ctx.Err())
-		s.update(func() { s.stuck, s.failure = stuck, err })
+		phase := phaseAfterFailure(err, ctx.Err())
+		s.update(func() { s.state.phase, s.failure = phase, err })
 		if node.Sleep(ctx, pause) != nil {
 			return
 		}
@@ -109,11 +109,11 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 	if err := s.reconfigure(ctx, s.List()[key].Changes); err != nil {
 		return err
 	}
-	s.rescan.Store(true) // the config may have created topics again
-	s.update(func() { s.applying = true })
+	s.joiner.rescanTopics() // the config may have created topics again
+	s.update(func() { s.state.phase = s.state.phase.afterSuccess() })
 	_ = s.publish(ctx, &protocol.MergeBrokerListRequest{List: s.merge(applied)}) // the next registration repeats it
 	s.broker.Register(ctx, time.Now())                                           // with the topics that were deleted and created again
-	s.update(func() { s.applying, s.stuck, s.failure = false, false, nil })
+	s.update(func() { s.state.phase, s.failure = applyReady, nil })
 	return nil
 }
 

@@ -124,3 +124,16 @@ func (s *Service) reconfigure(ctx context.Context, applied []brokerlist.Change) 
 	}
 	return nil
 }
+
+// recentGroups returns the consumer groups with a recent change, which the others may have yet to get.
+func (s *Service) recentGroups() map[string]bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed := make(map[string]bool)
+	for _, d := range s.recent {
+		if info := d.request.Info(); info.Code == protocol.CodeDeleteGroup || info.Code == protocol.CodeUpdateGroup {
+			changed[info.Group] = true
+		}
+	}
+	return changed
+}

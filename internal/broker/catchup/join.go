@@ -3,17 +3,14 @@ package catchup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
-	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/disk/statefile"
-	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -24,182 +21,170 @@ import (
 // maxJoinPause is the longest pause between two attempts at a copy.
 const maxJoinPause = 5 * time.Second
 
-// joining is what a master has yet to copy, besides the attributes of its provisional topics. Its JSON
-// encoding is part of the storage format.
-type joining struct {
-	Groups bool `json:"groups,omitempty"` // the settings of consumer groups, for a new broker group
-	// From has the groups outside the Cluster of a backup. A backup holds no list, so the broker lists them.
-	From []string `json:"from,omitempty"`
-	// Unconfigured is likewise for the unconfigured groups, whose directories a backup omits.
-	Unconfigured []string `json:"unconfigured,omitempty"`
+// joiner copies settings from the other broker groups: those of consumer groups for a new broker group,
+// and the attributes of each new topic.
+type joiner struct {
+	env    node.Env
+	cfg    Config
+	broker *Broker // filled by Service.Attach
+	host   joinHost
+	began  time.Time
+	rescan atomic.Bool // the broker may have provisional topics
+
+	// Only the Service's task uses these.
+	file      pendingFile
+	wasSlave  bool          // at the last attempt
+	missing   []string      // the broker groups that the last attempt has left
+	listedFor map[item]bool // the provisional topics that are older than the list
+	warning   sync.Once
+
+	mu         sync.Mutex // guards the fields below, which only the task changes; leaf
+	todo       pendingCopy
+	copiedFrom map[item][]string // broker groups; the map is replaced, never changed
 }
 
-func (j joining) isDone() bool { return !j.Groups && len(j.From)+len(j.Unconfigured) == 0 }
+// joinHost is what a joiner needs of its Service.
+type joinHost interface {
+	List() brokerlist.List
+	Refresh(context.Context) error
+	others(brokerlist.List) []string
+
+	VisitMasters(ctx context.Context, skip func(group string) bool, visit Visitor) error
+	visitListed(ctx context.Context, match func(key string) bool, visit Visitor) error
+	notify(ctx context.Context, match func(key string) bool)
+
+	currentState() (state, <-chan struct{})
+	establish()
+	recentGroups() map[string]bool
+}
 
 // item is one thing to copy: the attributes of a topic, or as the zero value the settings of consumer groups.
 type item struct{ topic, incarnation string }
 
 func itemOf(c protocol.TopicConfig) item { return item{c.Name, c.Incarnation} }
 
-// JoiningFile returns the file that exists in Config.Dir while a broker group has the settings of consumer groups to copy.
-func JoiningFile(dir, group string) string { return filepath.Join(dir, "joining-"+group+".json") }
+// copyResult is the result of one attempt at a copy.
+type copyResult struct {
+	unread    int  // broker groups that remain to be read
+	postponed bool // provisional topics wait for the log or the list
+	err       error
+}
 
-// loadJoining returns what the group's masters, or a backup, have left to copy.
-func (s *Service) loadJoining() (j joining) {
-	s.joiningSaved = nil
-	for _, dir := range slices.Compact([]string{s.cfg.Dir, s.cfg.RestoredDir}) {
-		data, found, err := statefile.New(JoiningFile(dir, s.env.Name), s.cfg.NoSync).Load()
-		if found {
-			s.joiningSaved, err = data, json.Unmarshal(data, &j)
-		}
-		if err != nil {
-			s.env.Log.Error("topics and consumer groups may lack the settings of other broker groups: compare them", "err", err, risk.Unprotected())
-		}
-		if found {
-			break
-		}
-	}
+func (r copyResult) complete() bool { return r.unread == 0 && !r.postponed && r.err == nil }
+
+// needsWarning reports whether to warn of the unread broker groups. A new broker group warns at its
+// first failure, because it then starts to serve with default settings.
+func (r copyResult) needsWarning(m membership, uptime time.Duration) bool {
+	firstFailed := m == newGroup && r.err != nil
+	return r.unread > 0 && (firstFailed || uptime > reportPatience)
+}
+
+func newJoiner(env node.Env, cfg Config, broker *Broker, host joinHost) *joiner {
+	j := &joiner{env: env, cfg: cfg, broker: broker, host: host, began: time.Now(), file: pendingFile{env: env, cfg: cfg}}
+	j.todo = j.file.load()
+	j.todo.Groups = j.todo.Groups || cfg.IsNew
+	j.rescanTopics()
 	return j
 }
 
-// followRole gives a new master what its predecessor has left to copy, and tells a slave when its master has finished.
-func (s *Service) followRole(master bool) {
+// attempt tries the copy once, and reports whether another attempt is due after a pause.
+func (j *joiner) attempt(ctx context.Context) (again bool) {
+	role := j.broker.role()
+	j.followRole(role.master)
+	todo := j.remaining()
+	state, _ := j.host.currentState()
+	if !state.canCopy(role) {
+		return !j.file.save(todo)
+	}
+	topics, postponed := j.provisional(ctx)
+	if todo.isDone() && len(topics) == 0 {
+		j.missing = nil
+		return !j.file.save(todo) || postponed
+	}
+
+	err := j.copySettings(ctx, todo.Groups, topics)
+	result := copyResult{unread: len(j.missing), postponed: postponed, err: err}
+	todo.Groups = todo.Groups && len(j.uncopied(item{})) > 0
+	if result.complete() {
+		todo = pendingCopy{}
+	} else if ctx.Err() == nil && result.needsWarning(state.membership, time.Since(j.began)) {
+		j.warning.Do(func() {
+			j.env.Log.Warn("topics and consumer groups may have default settings until every other broker group responds", "brokers", j.missing, "err", err)
+		})
+	}
+	saved := j.file.save(todo)
+	j.setRemaining(todo)
+
+	if state.membership == newGroup {
+		j.host.establish()
+		// The others then list this group, even if a name server forgets it.
+		j.host.notify(ctx, func(key string) bool { return j.isElsewhere(key) && j.host.List()[key].CatchesUp })
+	}
+	return !result.complete() || !saved
+}
+
+// rescanTopics makes the next attempt look for provisional topics. It takes no lock.
+func (j *joiner) rescanTopics() { j.rescan.Store(true) }
+
+func (j *joiner) remaining() pendingCopy {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.todo
+}
+
+func (j *joiner) setRemaining(todo pendingCopy) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.todo = todo
+}
+
+// followRole reads the file again if another member of the broker group may have changed it.
+func (j *joiner) followRole(master bool) {
 	switch {
-	case master && s.wasSlave:
-		j := s.loadJoining()
-		s.mu.Lock()
-		s.joining.Groups = s.joining.Groups || j.Groups
-		s.mu.Unlock()
-	case !master && s.joiningSaved != nil && !s.joiningUnsaved:
-		j := s.loadJoining()
-		s.mu.Lock()
-		isNew := s.isNew
-		s.joining = j
-		s.mu.Unlock()
-		if !j.Groups && isNew {
-			s.update(func() { s.isNew = false })
+	case master && j.wasSlave: // take over what the former master has left
+		inherited := j.file.load()
+		todo := j.remaining()
+		todo.Groups = todo.Groups || inherited.Groups
+		j.setRemaining(todo)
+	case !master && j.file.isOnDisk(): // the master may have finished
+		todo := j.file.load()
+		j.setRemaining(todo)
+		state, _ := j.host.currentState()
+		if !todo.Groups && state.membership == newGroup {
+			j.host.establish()
 		}
 	}
-	s.wasSlave = !master
-}
-
-// encode returns nil if there is nothing to copy.
-func (j joining) encode() (data []byte) {
-	if !j.isDone() {
-		data, _ = json.Marshal(j) // plain data
-	}
-	return data
-}
-
-// saveJoining keeps a file while there is something to copy. It returns false if it must be repeated.
-func (s *Service) saveJoining(j joining) bool {
-	data, path := j.encode(), JoiningFile(s.cfg.Dir, s.env.Name)
-	if slices.Equal(data, s.joiningSaved) && !s.joiningUnsaved {
-		return true
-	}
-	var err error
-	if j.isDone() {
-		err = errors.Join(vfs.RemoveAll(path+".bak"), vfs.RemoveAll(path), vfs.RemoveAll(JoiningFile(s.cfg.RestoredDir, s.env.Name)))
-	} else {
-		err = statefile.New(path, s.cfg.NoSync).Save(data)
-	}
-	if err != nil && !s.joiningUnsaved {
-		s.env.Log.Warn("a restart may not copy the settings of other broker groups: retrying", "err", err)
-	}
-	s.joiningSaved, s.joiningUnsaved = data, err != nil
-	return err == nil
-}
-
-// BackupFiles returns, by name, what a backup of the broker needs in Config.RestoredDir.
-func (s *Service) BackupFiles() map[string][]byte {
-	j, list := joining{Groups: s.lacksGroups()}, s.List()
-	siblings := s.broker.Siblings(list, Wanted{})
-	j.From = slices.DeleteFunc(s.others(list), func(key string) bool { return hasSource(siblings, key) || !list[key].CatchesUp })
-	j.Unconfigured = slices.DeleteFunc(slices.Sorted(maps.Keys(list)), func(key string) bool { return !list[key].Unconfigured })
-	if j.isDone() {
-		return nil
-	}
-	return map[string][]byte{JoiningFile("", s.env.Name): statefile.Seal(j.encode())}
-}
-
-func (s *Service) lacksGroups() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.joining.Groups
-}
-
-// GroupsNotCopied lists the broker groups whose settings of consumer groups the master lacks, separated by ";".
-func (s *Service) GroupsNotCopied() string {
-	if !s.lacksGroups() {
-		return ""
-	}
-	return strings.Join(s.uncopied(item{}), ";")
-}
-
-// join makes one attempt at the copy, and reports whether another one is due after a pause.
-func (s *Service) join(ctx context.Context) (again bool) {
-	master, _ := s.broker.Role()
-	s.followRole(master)
-	s.mu.Lock()
-	j := s.joining
-	first := s.isNew
-	ready := master && s.informed
-	s.mu.Unlock()
-	if !ready {
-		return !s.saveJoining(j)
-	}
-	topics, wait := s.provisional(ctx)
-	if j.isDone() && len(topics) == 0 {
-		s.missing = nil
-		return !s.saveJoining(j) || wait
-	}
-	err := s.copySettings(ctx, j.Groups, topics)
-	j.Groups = j.Groups && len(s.uncopied(item{})) > 0
-	if len(s.missing) == 0 && err == nil && !wait {
-		j = joining{}
-	} else if ctx.Err() == nil && len(s.missing) > 0 && (first && err != nil || time.Since(s.began) > reportPatience) && !s.warnedOfJoining {
-		s.warnedOfJoining = true
-		s.env.Log.Warn("topics and consumer groups may have default settings until every other broker group responds", "brokers", s.missing, "err", err)
-	}
-	saved := s.saveJoining(j)
-	s.mu.Lock()
-	s.joining = j
-	s.mu.Unlock()
-	if first { // the others then list this group, even if a name server forgets it
-		s.update(func() { s.isNew = false })
-		s.notify(ctx, func(key string) bool { return s.isElsewhere(key) && s.List()[key].CatchesUp })
-	}
-	return len(s.missing) > 0 || err != nil || wait || !saved
+	j.wasSlave = !master
 }
 
 // provisional returns the topics whose attributes are to be copied now, and whether others must wait. The list
 // is read after the topics, so it has every group that could have had them at their creation.
-func (s *Service) provisional(ctx context.Context) (topics []protocol.TopicConfig, wait bool) {
-	if s.broker.AwaitsLog() != nil { // the tables that it restores replace these
-		s.rescan.Store(true)
+func (j *joiner) provisional(ctx context.Context) (topics []protocol.TopicConfig, wait bool) {
+	if j.broker.AwaitsLog() != nil { // the tables that it restores replace these
+		j.rescan.Store(true)
 		return nil, true
 	}
-	if !s.rescan.Swap(false) {
+	if !j.rescan.Swap(false) {
 		return nil, false
 	}
-	if topics = s.broker.Provisional(); len(topics) == 0 {
+	if topics = j.broker.Provisional(); len(topics) == 0 {
 		return nil, false
 	}
-	s.rescan.Store(true)
-	if slices.ContainsFunc(topics, func(c protocol.TopicConfig) bool { return !s.listedFor[itemOf(c)] }) && !s.refreshed(ctx) {
+	j.rescan.Store(true)
+	if slices.ContainsFunc(topics, func(c protocol.TopicConfig) bool { return !j.listedFor[itemOf(c)] }) && !j.refreshed(ctx) {
 		return nil, true
 	}
-	s.listedFor = make(map[item]bool)
+	j.listedFor = make(map[item]bool)
 	for _, c := range topics {
-		s.listedFor[itemOf(c)] = true
+		j.listedFor[itemOf(c)] = true
 	}
 	return topics, false
 }
 
 // warnOfRemovals reports the groups that an operator has removed before they were read.
-func (s *Service) warnOfRemovals(topics []protocol.TopicConfig) {
-	list, waiting := s.List(), make(map[string][]string) // topics by broker group
-	for _, key := range s.missing {
+func (j *joiner) warnOfRemovals(topics []protocol.TopicConfig) {
+	list, waiting := j.host.List(), make(map[string][]string) // topics by broker group
+	for _, key := range j.missing {
 		waiting[key] = nil
 	}
 	for _, c := range topics {
@@ -209,44 +194,46 @@ func (s *Service) warnOfRemovals(topics []protocol.TopicConfig) {
 	}
 	for key, names := range waiting {
 		if list[key].Removed {
-			s.env.Log.Warn("a broker group was removed before its settings were copied: check the retention of these topics, and the consumer groups",
+			j.env.Log.Warn("a broker group was removed before its settings were copied: check the retention of these topics, and the consumer groups",
 				"removed", key, "topics", names[:min(len(names), 10)], "count", len(names), risk.Unprotected())
 		}
 	}
 }
 
 // refreshSources reads the list again if a group to copy from has deferred changes, which it may have applied.
-func (s *Service) refreshSources(ctx context.Context) {
-	if slices.ContainsFunc(s.missing, func(name string) bool { return len(s.List()[name].Changes) > 0 }) {
-		_ = s.Refresh(ctx) // the next attempt repeats it
+func (j *joiner) refreshSources(ctx context.Context) {
+	if slices.ContainsFunc(j.missing, func(name string) bool { return len(j.host.List()[name].Changes) > 0 }) {
+		_ = j.host.Refresh(ctx) // the next attempt repeats it
 	}
 }
 
 // isElsewhere reports whether an entry is a broker group of another process.
-func (s *Service) isElsewhere(key string) bool {
-	return brokerlist.IsGroup(key) && key != s.env.Name && !(s.cfg.InCluster && s.List()[key].Embedded)
-}
-
-// isOther reports whether an entry is another broker group of the cluster. Only its own Cluster can read an unconfigured one.
-func (s *Service) isOther(key string, e brokerlist.Entry) bool {
-	readable := !e.Unconfigured || e.Embedded && s.cfg.InCluster
-	return brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && !e.Removed && readable
+func (j *joiner) isElsewhere(key string) bool {
+	return brokerlist.IsGroup(key) && key != j.env.Name && !(j.cfg.InCluster && j.host.List()[key].Embedded)
 }
 
 // uncopied returns the other broker groups that may have one of the items, and were not read for it.
-func (s *Service) uncopied(items ...item) []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.DeleteFunc(s.others(s.list), func(key string) bool {
+func (j *joiner) uncopied(items ...item) []string {
+	j.mu.Lock()
+	copiedFrom := j.copiedFrom
+	j.mu.Unlock()
+	list := j.host.List()
+	return slices.DeleteFunc(j.host.others(list), func(key string) bool {
 		return !slices.ContainsFunc(items, func(it item) bool {
-			mayHave := it == item{} && !slices.Contains(s.cfg.NewGroups, key) || it != item{} && s.list[key].MayHave(it.topic)
-			return mayHave && !slices.Contains(s.copiedFrom[it], key)
+			return j.mayHave(list, key, it) && !slices.Contains(copiedFrom[it], key)
 		})
 	})
 }
 
-// copySettings copies from the groups that respond, and leaves the remaining ones in s.missing.
-func (s *Service) copySettings(ctx context.Context, withGroups bool, topics []protocol.TopicConfig) error {
+func (j *joiner) mayHave(list brokerlist.List, group string, it item) bool {
+	if it == (item{}) {
+		return !slices.Contains(j.cfg.NewGroups, group)
+	}
+	return list[group].MayHave(it.topic)
+}
+
+// copySettings copies from the groups that respond, and leaves the remaining ones in j.missing.
+func (j *joiner) copySettings(ctx context.Context, withGroups bool, topics []protocol.TopicConfig) error {
 	want, items := Wanted{Groups: withGroups}, []item{}
 	for _, c := range topics {
 		want.Topics, items = append(want.Topics, c.Name), append(items, itemOf(c))
@@ -254,13 +241,13 @@ func (s *Service) copySettings(ctx context.Context, withGroups bool, topics []pr
 	if withGroups {
 		items = append(items, item{})
 	}
-	missing, list := s.uncopied(items...), s.List()
+	missing, list := j.uncopied(items...), j.host.List()
 	remote, readErr := readSources(want, list, func(visit Visitor) error {
-		return s.visitListed(ctx, func(key string) bool { return slices.Contains(missing, key) && s.isElsewhere(key) }, visit)
+		return j.host.visitListed(ctx, func(key string) bool { return slices.Contains(missing, key) && j.isElsewhere(key) }, visit)
 	})
-	sources := append(s.siblings(list, want), remote...)
+	sources := append(j.siblings(list, want), remote...)
 	unread := func(it item) (keys []string, among []Source) {
-		keys = s.uncopied(it)
+		keys = j.uncopied(it)
 		return keys, slices.DeleteFunc(slices.Clone(sources), func(src Source) bool { return !slices.Contains(keys, src.Name) })
 	}
 
@@ -268,7 +255,7 @@ func (s *Service) copySettings(ctx context.Context, withGroups bool, topics []pr
 	read := make(map[item][]string)
 	if withGroups {
 		_, among := unread(item{})
-		groups, read[item{}] = s.groupsOf(among)
+		groups, read[item{}] = groupsOf(among, j.host.recentGroups())
 	}
 	origins := make(map[string]brokerlist.Origin)
 	for _, c := range topics {
@@ -278,50 +265,16 @@ func (s *Service) copySettings(ctx context.Context, withGroups bool, topics []pr
 		origins[c.Name] = brokerlist.Origin{Incarnation: c.Incarnation, Attributes: attributes, Unread: strings.Join(keys, ";")}
 		read[itemOf(c)] = complete
 	}
-	err := s.broker.Inherit(ctx, groups, origins)
+	err := j.broker.Inherit(ctx, groups, origins)
 	if err == nil {
-		s.warnOfRemovals(topics)
-		s.mu.Lock()
+		j.warnOfRemovals(topics)
+		j.mu.Lock()
 		for it := range read {
-			read[it] = append(read[it], s.copiedFrom[it]...)
+			read[it] = append(read[it], j.copiedFrom[it]...)
 		}
-		s.copiedFrom = read
-		s.mu.Unlock()
+		j.copiedFrom = read
+		j.mu.Unlock()
 	}
-	s.missing = s.uncopied(items...)
+	j.missing = j.uncopied(items...)
 	return cmp.Or(err, readErr)
-}
-
-// groupsOf returns the settings of consumer groups to take from the sources, and the groups that need not be read again.
-func (s *Service) groupsOf(sources []Source) (groups []protocol.GroupConfig, read []string) {
-	changedHere := s.recentGroups()
-	for _, src := range sources {
-		outdated := false
-		for _, c := range src.Groups {
-			switch {
-			case changedHere[c.Name]:
-			case src.Entry.Misses("", c.Name):
-				outdated = true
-			default:
-				groups = append(groups, c)
-			}
-		}
-		if !outdated {
-			read = append(read, src.Name)
-		}
-	}
-	return groups, read
-}
-
-// recentGroups returns the consumer groups with a recent change, which the others may have yet to get.
-func (s *Service) recentGroups() map[string]bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	changed := make(map[string]bool)
-	for _, d := range s.recent {
-		if info := d.request.Info(); info.Code == protocol.CodeDeleteGroup || info.Code == protocol.CodeUpdateGroup {
-			changed[info.Group] = true
-		}
-	}
-	return changed
 }

@@ -32,37 +32,36 @@ type Source struct {
 	Attributes map[string]protocol.Attributes // of at least the wanted topics that it has
 }
 
-// LookUp returns what the other broker groups know of topics that are about to be created. One that does
-// not respond prevents no creation.
-func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
-	ctx, cancel := context.WithTimeout(s.env.Tasks.Context(), peerTimeout)
+// lookUp implements Service.LookUp.
+func (j *joiner) lookUp(topics []string) map[string]brokerlist.Origin {
+	ctx, cancel := context.WithTimeout(j.env.Tasks.Context(), peerTimeout)
 	defer cancel()
-	current := s.refreshed(ctx)
-	want, list := Wanted{Topics: topics}, s.List()
-	sources := s.siblings(list, want)
+	current := j.refreshed(ctx)
+	want, list := Wanted{Topics: topics}, j.host.List()
+	sources := j.siblings(list, want)
 	isRunning := func(key string) bool {
 		return slices.ContainsFunc(sources, func(src Source) bool { return src.Name == key && !src.Stopped })
 	}
-	if !s.cfg.InCluster || slices.ContainsFunc(s.others(list), func(key string) bool { return !hasSource(sources, key) }) {
+	if !j.cfg.InCluster || slices.ContainsFunc(j.host.others(list), func(key string) bool { return !hasSource(sources, key) }) {
 		remote, err := readSources(want, list, func(visit Visitor) error {
-			return s.VisitMasters(ctx, func(key string) bool { return hasSource(sources, key) }, visit)
+			return j.host.VisitMasters(ctx, func(key string) bool { return hasSource(sources, key) }, visit)
 		})
 		sources = append(sources, remote...)
-		if err != nil && s.env.Tasks.Context().Err() == nil {
-			s.env.Log.Warn("a new topic may lack the attributes that it has in other broker groups until they respond",
+		if err != nil && j.env.Tasks.Context().Err() == nil {
+			j.env.Log.Warn("a new topic may lack the attributes that it has in other broker groups until they respond",
 				"topic", topics[0], "topics", len(topics), "err", err)
 		}
 	}
 	origins := make(map[string]brokerlist.Origin)
 	for _, topic := range topics {
 		attributes, read := attributesOf(topic, sources)
-		origin := brokerlist.Origin{Attributes: attributes, Refusal: s.broker.AwaitsTables(node.NeedsSettings)} // its slave may have it as a compacted topic
+		origin := brokerlist.Origin{Attributes: attributes, Refusal: j.broker.AwaitsTables(node.NeedsSettings)} // its slave may have it as a compacted topic
 		var unread []string
 		origin.Found = slices.ContainsFunc(sources, func(src Source) bool {
 			_, has := src.Attributes[topic]
 			return has
 		})
-		for _, key := range s.others(list) {
+		for _, key := range j.host.others(list) {
 			e := list[key]
 			if e.MayHave(topic) && !slices.Contains(read, key) {
 				unread = append(unread, key)
@@ -82,9 +81,9 @@ func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
 }
 
 // siblings is Broker.Siblings with the stopped groups last, because they may have missed changes.
-func (s *Service) siblings(list brokerlist.List, want Wanted) []Source {
+func (j *joiner) siblings(list brokerlist.List, want Wanted) []Source {
 	var running, stopped []Source
-	for _, src := range s.broker.Siblings(list, want) {
+	for _, src := range j.broker.Siblings(list, want) {
 		if src.Stopped {
 			stopped = append(stopped, src)
 		} else {
@@ -118,21 +117,30 @@ func attributesOf(topic string, sources []Source) (found protocol.Attributes, re
 	return found, read
 }
 
-// refreshed is Refresh. It also succeeds at name servers that keep no list.
-func (s *Service) refreshed(ctx context.Context) bool {
-	err := s.Refresh(ctx)
-	return err == nil || errors.Is(err, protocol.ErrNotSupported)
-}
-
-// others returns the other broker groups of the cluster, sorted.
-func (s *Service) others(list brokerlist.List) (keys []string) {
-	for key, e := range list {
-		if s.isOther(key, e) {
-			keys = append(keys, key)
+// groupsOf returns the settings of consumer groups to take from the sources, and the groups that need not be read again.
+func groupsOf(sources []Source, changedHere map[string]bool) (groups []protocol.GroupConfig, read []string) {
+	for _, src := range sources {
+		outdated := false
+		for _, c := range src.Groups {
+			switch {
+			case changedHere[c.Name]:
+			case src.Entry.Misses("", c.Name):
+				outdated = true
+			default:
+				groups = append(groups, c)
+			}
+		}
+		if !outdated {
+			read = append(read, src.Name)
 		}
 	}
-	slices.Sort(keys)
-	return keys
+	return groups, read
+}
+
+// refreshed is Refresh. It also succeeds at name servers that keep no list.
+func (j *joiner) refreshed(ctx context.Context) bool {
+	err := j.host.Refresh(ctx)
+	return err == nil || errors.Is(err, protocol.ErrNotSupported)
 }
 
 // readSources returns the settings of the masters that respond to visitAll, sorted by name.

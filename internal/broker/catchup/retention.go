@@ -20,18 +20,16 @@ func (s *Service) HoldsRetention(forAge bool) bool {
 	if s.broker.AwaitsLog() != nil { // the master reports that wait
 		return true
 	}
-	behind, _, _ := s.behind(false)
-	_, routable := s.broker.Role()
+	role := s.broker.role()
+	state, _ := s.currentState()
 	wait, early := s.operatorWait(), time.Since(s.began) < reportPatience
 	if wait != "" && !early && s.warned.Swap(wait) != wait {
 		s.env.Log.Warn(wait, risk.Stalled())
 	}
-	if behind || wait != "" || forAge && early && s.Unheard() {
+	if state.holdsRetention(role, forAge) || wait != "" {
 		return true
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return forAge && routable && !s.informed
+	return forAge && early && s.Unheard()
 }
 
 // operatorWait describes a hold on retention that may need an operator, or returns "".

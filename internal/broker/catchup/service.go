@@ -1,11 +1,10 @@
 package catchup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,6 +59,11 @@ type Broker struct {
 	Serve func(context.Context, protocol.Request) (any, error)
 }
 
+func (b *Broker) role() role {
+	master, routable := b.Role()
+	return role{master: master, routable: routable}
+}
+
 // Service holds a broker's copy of the list. Safe for concurrent use.
 type Service struct {
 	env    node.Env
@@ -67,39 +71,27 @@ type Service struct {
 	mux    node.Mux
 	broker Broker
 	began  time.Time
-	copied []int64        // what copyApplied has saved; only the task uses it
-	saved  []recentChange // likewise; from the files, while it applies changes
+	joiner *joiner
 
-	joiningSaved    []byte        // likewise; the content of JoiningFile
-	joiningUnsaved  bool          // likewise; the file lacks joiningSaved
-	warnedOfJoining bool          // likewise
-	wasSlave        bool          // likewise
-	missing         []string      // likewise; the groups that the last attempt at a copy has left
-	listedFor       map[item]bool // likewise; the provisional topics that are older than the list
+	// Only the task uses these.
+	copied []int64        // what copyApplied has saved
+	saved  []recentChange // from the files, while it applies changes
 
-	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
-	rescan    atomic.Bool    // the broker may have provisional topics
+	caughtUp  atomic.Bool    // state.caughtUp, so that requests need no lock
 	warned    atomic.Value   // the last operatorWait that was logged
 	wake      chan struct{}  // 1 slot: the task may have work
 	unsaved   chan struct{}  // 1 slot: recent has grown
 	deferring slowlock.Mutex // keeps the IDs of this broker's changes in their order
 
-	mu       sync.Mutex // guards the fields below; leaf
-	list     brokerlist.List
-	data     []byte         // the encoded list
-	tried    bool           // a registration has ended
-	informed bool           // a name server has responded to one
-	isNew    bool           // until the first attempt to copy the settings of consumer groups has ended
-	applying bool           // until the routes show the result
-	stuck    bool           // the disk refuses the group's next change
-	failure  error          // of the last attempt at a change
-	recent   []recentChange // in the order of their arrival
-	added    int            // to recent, since the last save
-	changed  chan struct{}  // closed and replaced by each update
-
-	joining      joining
-	copiedFrom   map[item][]string // broker groups
-	configuredAt time.Time         // the config counts as a change of this time
+	mu           sync.Mutex // guards the fields below; leaf
+	list         brokerlist.List
+	data         []byte         // the encoded list
+	state        state          // changed only through update
+	failure      error          // of the last attempt at a change
+	recent       []recentChange // in the order of their arrival
+	added        int            // to recent, since the last save
+	changed      chan struct{}  // closed and replaced by each update
+	configuredAt time.Time      // the config counts as a change of this time
 }
 
 // New returns a Service with an empty list.
@@ -108,14 +100,13 @@ func New(env node.Env, cfg Config) *Service {
 		env: env, cfg: cfg, began: time.Now(),
 		wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
 	}
-	s.rescan.Store(true)
-	s.joining = s.loadJoining()
-	for _, name := range slices.Concat(s.joining.From, s.joining.Unconfigured) { // version 0, so that any other copy of the entry wins
-		state := brokerlist.State{Cluster: env.Cluster, CatchesUp: true, Unconfigured: slices.Contains(s.joining.Unconfigured, name)}
-		s.list = s.list.Merge(brokerlist.List{name: {State: state}})
+	s.configuredAt = s.began
+	s.joiner = newJoiner(env, cfg, &s.broker, s)
+	todo := s.joiner.remaining()
+	s.list = todo.list(env.Cluster)
+	if todo.Groups {
+		s.state.membership = newGroup
 	}
-	s.joining.Groups = s.joining.Groups || cfg.IsNew
-	s.isNew, s.configuredAt = s.joining.Groups, s.began
 	return s
 }
 
@@ -145,26 +136,7 @@ func (s *Service) Start(ctx context.Context) {
 }
 
 // Wake follows a change of the broker's role, or the creation of a provisional topic. It does not block.
-func (s *Service) Wake() { s.update(func() { s.rescan.Store(true) }) }
-
-// List returns the broker's copy, also after the broker has stopped.
-func (s *Service) List() brokerlist.List {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.list
-}
-
-// Refresh reads the list of the name servers.
-func (s *Service) Refresh(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	return s.publish(ctx, &protocol.MergeBrokerListRequest{})
-}
-
-// HadSlave reports whether a name server has seen a slave beside the group's master. It is for a master with an empty log.
-func (s *Service) HadSlave(ctx context.Context) bool {
-	return s.Refresh(ctx) == nil && s.List()[s.env.Name].HadSlave
-}
+func (s *Service) Wake() { s.update(s.joiner.rescanTopics) }
 
 // AwaitEntry is Await for a write, after the broker has taken another copy of its group's entry.
 func (s *Service) AwaitEntry(ctx context.Context, e brokerlist.Entry) error {
@@ -174,30 +146,15 @@ func (s *Service) AwaitEntry(ctx context.Context, e brokerlist.Entry) error {
 	return s.Await(ctx, "", node.MasterOnly)
 }
 
-// Digest returns that of the broker's copy, for a registration.
-func (s *Service) Digest() string { return brokerlist.Digest(s.merge(nil)) }
-
-// Receive merges a name server's list, if it has sent one. It returns the result to it if that has more.
-func (s *Service) Receive(ctx context.Context, server protocol.Handler, data []byte) {
-	defer s.update(func() { s.informed = true })
-	theirs, err := brokerlist.Decode(data)
-	if own := s.merge(theirs); err == nil && len(data) > 0 && string(own) != string(data) {
-		err = s.exchange(ctx, server, &protocol.MergeBrokerListRequest{List: own})
-	}
-	if err != nil && ctx.Err() == nil {
-		s.env.Log.Warn("a name server may lack stopped broker groups or their changes until the next registration", "err", err)
-	}
-}
-
 // Registered follows each registration, whether it has succeeded or not.
 // A cancelled start serves nothing, because its new directory is removed.
 func (s *Service) Registered(ctx context.Context) {
-	if !s.current.Load() && ctx.Err() == nil {
+	if !s.caughtUp.Load() && ctx.Err() == nil {
 		s.update(func() {
-			if last := time.Unix(0, s.list[s.env.Name].LastID()); !s.tried && last.After(s.configuredAt) { // clocks differ
+			if last := time.Unix(0, s.list[s.env.Name].LastID()); !s.state.registration.attemptEnded() && last.After(s.configuredAt) { // clocks differ
 				s.configuredAt = last
 			}
-			s.tried = true
+			s.state.registration = s.state.registration.afterAttempt()
 		})
 	}
 }
@@ -205,15 +162,19 @@ func (s *Service) Registered(ctx context.Context) {
 // Await holds back a request from a node until the broker has caught up. The group's own slaves do not wait
 // for deferred changes, which may need them.
 func (s *Service) Await(ctx context.Context, from string, traits node.Traits) error {
-	if s.current.Load() || traits&node.NoLease != 0 {
+	if s.caughtUp.Load() || traits&node.NoLease != 0 {
 		return nil
 	}
-	ownSlave := traits&node.ExportsTables != 0 && brokerlist.GroupOf(from) == s.env.Name
+	kind := requestKind{
+		writes:       traits&node.MasterOnly != 0,
+		ownSlaveSync: traits&node.ExportsTables != 0 && brokerlist.GroupOf(from) == s.env.Name,
+	}
 	limit := time.NewTimer(maxHold)
 	defer limit.Stop()
 	for {
-		behind, isNew, changed := s.behind(traits&node.MasterOnly != 0)
-		if !behind || ownSlave && !isNew {
+		role := s.broker.role()
+		state, changed := s.currentState()
+		if !state.behind(role, kind) {
 			return nil
 		}
 		select {
@@ -229,104 +190,42 @@ func (s *Service) Await(ctx context.Context, from string, traits node.Traits) er
 	}
 }
 
-// behind lets a broker with a failing disk serve reads, so that consumers can drain it.
-func (s *Service) behind(writes bool) (behind, isNew bool, changed <-chan struct{}) {
-	master, routable := s.broker.Role()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	settings := s.isNew && s.informed || (s.applying || len(s.list[s.env.Name].Changes) > 0) && (writes || !s.stuck)
-	return !s.tried && routable || master && settings || len(s.list[s.env.Node()].Changes) > 0, s.isNew, s.changed
+// LookUp returns what the other broker groups know of topics that are about to be created. One that does
+// not respond prevents no creation.
+func (s *Service) LookUp(topics []string) map[string]brokerlist.Origin {
+	return s.joiner.lookUp(topics)
 }
 
+// GroupsNotCopied lists the broker groups whose settings of consumer groups the master lacks, separated by ";".
+func (s *Service) GroupsNotCopied() string {
+	if !s.joiner.remaining().Groups {
+		return ""
+	}
+	return strings.Join(s.joiner.uncopied(item{}), ";")
+}
+
+// BackupFiles returns, by name, what a backup of the broker needs in Config.RestoredDir.
+func (s *Service) BackupFiles() map[string][]byte { return s.joiner.backupFiles() }
+
+// currentState also returns a channel that the next update closes.
+func (s *Service) currentState() (state, <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state, s.changed
+}
+
+// establish releases the requests that wait for a new broker group's first copy.
+func (s *Service) establish() { s.update(func() { s.state.membership = established }) }
+
+// update runs f under the lock, and wakes the task and the waiting requests.
 func (s *Service) update(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
-	s.current.Store(s.tried && !s.isNew && !s.applying && len(s.list[s.env.Name].Changes)+len(s.list[s.env.Node()].Changes) == 0)
+	s.state.groupChanges = len(s.list[s.env.Name].Changes)
+	s.state.accountChanges = len(s.list[s.env.Node()].Changes)
+	s.caughtUp.Store(s.state.caughtUp())
 	close(s.changed)
 	s.changed = make(chan struct{})
 	node.Signal(s.wake)
-}
-
-// merge adds a list and the broker's own entry to its copy, and returns that encoded.
-func (s *Service) merge(theirs brokerlist.List) (data []byte) {
-	s.mu.Lock()
-	data = s.data
-	s.mu.Unlock()
-	if len(theirs) == 0 && data != nil {
-		return data
-	}
-	s.update(func() {
-		next := s.list.Merge(theirs)
-		if own := (brokerlist.State{Cluster: s.env.Cluster, Addr: s.broker.Addr, CatchesUp: true}); s.cfg.Access != nil {
-			if !s.cfg.InCluster {
-				own.AccessKey = s.cfg.Credentials.AccessKey
-			}
-			next = next.Merge(next.Set(s.env.Node(), own))
-		}
-		var err error
-		if data, err = next.Encode(); err != nil { // two lists that fit may not fit together
-			next = theirs
-			data, _ = next.Encode() // it was decoded, or is one entry
-		}
-		s.list, s.data = next, data
-	})
-	return data
-}
-
-// exchange sends a list to a name server, and merges the response.
-func (s *Service) exchange(ctx context.Context, server protocol.Handler, q *protocol.MergeBrokerListRequest) error {
-	resp, err := protocol.Call(ctx, server, q)
-	if err != nil || bytes.Equal(resp.List, s.merge(nil)) {
-		return err
-	}
-	theirs, err := brokerlist.Decode(resp.List)
-	s.merge(theirs)
-	return err
-}
-
-// publish is exchange with all name servers. It fails unless one has responded.
-func (s *Service) publish(ctx context.Context, q *protocol.MergeBrokerListRequest) error {
-	var accepted atomic.Bool
-	err := s.broker.NameServers(ctx, func(ctx context.Context, server protocol.Handler) error {
-		err := s.exchange(ctx, server, q)
-		accepted.CompareAndSwap(false, err == nil)
-		return err
-	})
-	if accepted.Load() {
-		return nil
-	}
-	return cmp.Or(err, errors.New("the broker has no name server"))
-}
-
-// catchUp prefers the broker's own name servers to the list in the request. The sender has dialed a stored
-// address, so it may belong to a copy of the cluster.
-func (s *Service) catchUp(ctx context.Context, _ *node.Session, q *protocol.CatchUpRequest) (*protocol.CatchUpResponse, error) {
-	if len(q.List) == 0 {
-		return &protocol.CatchUpResponse{}, s.Refresh(ctx)
-	}
-	theirs, err := brokerlist.Decode(q.List)
-	if err != nil {
-		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
-	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout/2) // the sender waits for peerTimeout
-	defer cancel()
-	err = s.broker.NameServers(ctx, func(ctx context.Context, server protocol.Handler) error {
-		return s.exchange(ctx, server, &protocol.MergeBrokerListRequest{})
-	})
-	if err != nil && s.knowsAddrs(theirs) {
-		s.merge(theirs)
-	}
-	return &protocol.CatchUpResponse{}, nil
-}
-
-// knowsAddrs reports whether a list has every master at the address that the broker knows. A copy's run elsewhere.
-func (s *Service) knowsAddrs(theirs brokerlist.List) bool {
-	own := s.List()
-	for key, e := range theirs {
-		if s.isOther(key, e) && e.Addr != own[key].Addr {
-			return false
-		}
-	}
-	return true
 }
