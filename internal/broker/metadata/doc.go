@@ -4,6 +4,7 @@
 //	changes.go, machine.go   a deliberate change is a log record
 //	snapshot.go, sync.go     the tables travel as one snapshot
 //	offsets.go               a master merges the commits at its slaves
+//	role.go                  the roles and their transitions
 //
 // An offset is meaningful only with its epoch; see storage.EpochEnd. A broker lowers its own
 // table before any epoch begins. It clamps to the written log, not the dispatched log: after

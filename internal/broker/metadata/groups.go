@@ -77,7 +77,7 @@ func (m *Metadata) UseGroup(name string) (protocol.GroupConfig, error) {
 	}
 	c, created, err := m.Groups.Ensure(time.Now(), name)
 	switch {
-	case created && m.slave.Load(): // lasts until the next sync
+	case created && m.isSlave(): // lasts until the next sync
 		m.env.Log.Debug("consumer group created by its first use at a slave", "group", name)
 	case created:
 		m.env.Log.Info("consumer group created by its first use", "group", name)

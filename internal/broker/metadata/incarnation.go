@@ -22,7 +22,7 @@ func newIncarnation() string { return rand.Text()[:13] }
 // does not know.
 func (m *Metadata) Incarnation(topic string, queue int) string {
 	switch c, _ := m.Topics.Stored(topic); {
-	case c.Incarnation != "" || m.slave.Load():
+	case c.Incarnation != "" || m.isSlave():
 		return c.Incarnation
 	case message.IsLightQueue(topic) || message.IsSystemTopic(topic, m.env.Cluster, m.env.Name):
 		return cmp.Or(deriveIncarnation(m.storage.Store(), topic, queue), Unrecorded)

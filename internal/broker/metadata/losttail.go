@@ -108,7 +108,7 @@ func (m *Metadata) SuspectsEpoch(epoch int64) bool {
 
 // masterLostTail returns nil unless this is a master that may have lost records.
 func (m *Metadata) masterLostTail() *lostTail {
-	if t := m.lostTail.Load(); t != nil && !m.slave.Load() {
+	if t := m.lostTail.Load(); t != nil && !m.isSlave() {
 		return t
 	}
 	return nil

@@ -56,7 +56,7 @@ func (*Machine) Oldest() int64        { return 0 }
 func (a *Machine) Apply(v message.View) {
 	c, last := new(change), applied{}
 	err := json.Unmarshal(v.Body(), c)
-	if err == nil && !a.meta.leading.Load() {
+	if err == nil && !a.meta.isMaster() {
 		last, err = a.meta.apply(c)
 	}
 	last.position = v.Position()

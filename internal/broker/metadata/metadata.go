@@ -113,9 +113,8 @@ type Metadata struct {
 	creating singleflight.Group // auto-creation, by topic
 	unrouted atomic.Int64       // auto-created topics that may not be routable yet
 
-	lowered      atomic.Bool // see SaveLowered
-	slave        atomic.Bool
-	leading      atomic.Bool    // between Lead and Follow
+	role         atomic.Int32   // roleUnassigned, roleSlave or roleMaster
+	lowered      atomic.Bool    // see SaveLowered
 	onlyInMemory atomic.Bool    // changes of groups may be neither logged nor saved
 	topicsAt     node.HighWater // a slave's topics reflect the master's log up to this position; 0 before its first copy
 
@@ -123,9 +122,9 @@ type Metadata struct {
 	lostTailFile   *statefile.File
 	savingLostTail slowlock.Mutex // guards lostTailFile
 
-	retentions atomic.Pointer[derived[time.Duration]] // see Retentions
-	parents    atomic.Pointer[derived[bool]]          // see IsParent
-	ledStart   atomic.Bool                            // CreateConfiguredTopics has run
+	retentions    atomic.Pointer[derived[time.Duration]] // see Retentions
+	parents       atomic.Pointer[derived[bool]]          // see IsParent
+	configApplied atomic.Bool                            // CreateConfiguredTopics has run
 
 	unregistered atomic.Bool    // a slave's topics have changed since its last sync
 	deleting     slowlock.Mutex // held for a whole deletion

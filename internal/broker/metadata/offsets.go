@@ -22,7 +22,7 @@ func (m *Metadata) Commit(o Offset) (stored bool, err error) {
 	// Losing a first or a lowered offset could skip messages.
 	switch {
 	case !stored || ok && o.Offset >= had:
-	case m.slave.Load():
+	case m.isSlave():
 		if first { // it is the only trace of a subscription
 			m.offsetsChanged(o.Group)
 		}

@@ -15,9 +15,36 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// Follow makes the tables a slave's: they number no change, and keep commits for the next master.
+// The values of Metadata.role, and the methods that change it:
+//
+//	                 Lead
+//	    +-----------------------------+
+//	    |                             v
+//	unassigned <------ Follow ----- master
+//	    |                            ^  |
+//	    | Demote                Lead |  | Demote
+//	    v                            |  |
+//	  slave -------------------------+  |
+//	    ^                               |
+//	    +-------------------------------+
+//
+// Follow leaves a slave a slave. The other transitions are built from these:
+//
+//	Begin     Lead, then complete the interrupted deletions
+//	Promote   Begin after an election, with the tables fitted to the log
+//	Adopt     Follow, install a slave's tables, Lead
+const (
+	roleUnassigned int32 = iota // at the start, and after the master role; log records change the tables
+	roleSlave                   // log records and the master's snapshots change the tables
+	roleMaster                  // the tables are ahead of the log, so its records do not change them
+)
+
+func (m *Metadata) isSlave() bool  { return m.role.Load() == roleSlave }
+func (m *Metadata) isMaster() bool { return m.role.Load() == roleMaster }
+
+// Follow ends the master role, if any. The tables then number no change, and keep commits for the next master.
 func (m *Metadata) Follow() {
-	m.leading.Store(false)
+	m.role.CompareAndSwap(roleMaster, roleUnassigned)
 	m.Topics.Follow()
 	m.Groups.Follow()
 	m.Offsets.Follow()
@@ -25,7 +52,7 @@ func (m *Metadata) Follow() {
 
 // Demote prepares the metadata for following a master.
 func (m *Metadata) Demote() {
-	m.slave.Store(true)
+	m.role.Store(roleSlave)
 	m.topicsAt.Store(0)         // positions may differ in the new master's log
 	m.forgetReleasedDeletions() // that log decides
 	m.Follow()
@@ -33,8 +60,7 @@ func (m *Metadata) Demote() {
 
 // Lead makes the tables a master's in an epoch. From now on they number their changes for the log.
 func (m *Metadata) Lead(epoch int64) {
-	m.slave.Store(false)
-	m.leading.Store(true)
+	m.role.Store(roleMaster)
 	m.Topics.Lead(epoch)
 	m.Groups.Lead(epoch)
 	m.Offsets.Lead(epoch)

@@ -48,7 +48,7 @@ func (m *Metadata) CreateConfiguredTopics() error {
 	if err := m.ApplyConfig(); err != nil {
 		return err
 	}
-	m.ledStart.Store(true)
+	m.configApplied.Store(true)
 	for r := range m.cfg.Inherited.restarts[m.env.Name] {
 		m.Offsets.Restart(r.Group, r.Topic, r.Queue)
 	}
@@ -57,7 +57,7 @@ func (m *Metadata) CreateConfiguredTopics() error {
 
 // Reconfigure repeats CreateConfiguredTopics for a topic, or for a consumer group's subscription of it; "" = all of those.
 func (m *Metadata) Reconfigure(topic, group string) error {
-	if !m.ledStart.Load() {
+	if !m.configApplied.Load() {
 		return nil
 	}
 	return m.applyConfig(func(t, g string) bool { return g == group && (t == topic || topic == "") })
