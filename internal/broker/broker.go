@@ -146,32 +146,12 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		return nil, err
 	}
 	undo.Add(func() { _ = b.stopServing() }) // the start's error matters more
-	if b.addr, err = netip.ParseAddrPort(b.listener.Addr()); err != nil {
-		return nil, fmt.Errorf("transport listens on %q: %w", b.listener.Addr(), err)
-	}
-	at := hostPort{b.addr.Addr().String(), int(b.addr.Port())}
-	if cfg.DropIn != nil {
-		at.host = cfg.DropIn.Host
-	}
-	b.route.at.Store(&at)
-	configured, _ := netip.ParseAddrPort(cfg.Addr) // "" leaves the port to the transport
-	if l, ok := b.listener.(interface{ VIPError() error }); ok && l.VIPError() != nil && configured.Port() != 0 {
-		env.Log.Warn("no VIP channel on the port minus 2: free that port, or disable the channel in RocketMQ Dashboard and old Java clients",
-			"err", l.VIPError())
-	}
-	b.wireFeatures()
-	b.runner.Load(ctx, b.storage.Store())
-	if ctx.Err() != nil {
-		return nil, ctx.Err()
-	}
-	if err := b.storage.Store().Measure(ctx); err != nil {
+	if err := b.resolveAddr(); err != nil {
 		return nil, err
 	}
-	if err := b.meta.RequireFormat(); err != nil { // on a full disk, consumers must still drain it
-		env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err, risk.Unprotected())
-	}
-	if err := b.meta.SaveMark(); err != nil { // likewise
-		env.Log.Error("the setting Durable is not recorded yet: do not start the directory without it", "err", err, risk.Unprotected())
+	b.wireFeatures()
+	if err := b.loadState(ctx); err != nil {
+		return nil, err
 	}
 	b.pop.Orphans, b.transactions.Orphans = cfg.Run.Join(env.Name, cfg.Metadata.Dir, env.Log)
 	started := make(chan struct{})
@@ -192,16 +172,56 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		env.Log.Warn("not registered with all name servers", "err", err)
 	}
 	b.catchUp.Start(ctx)
-	env.Tasks.Every(cfg.RegisterInterval, b.register)
-	b.every(cfg.RegisterInterval, b.registrar.SpreadAgain) // its own task, so that an unresponsive master delays no registration
-	b.every(cfg.PersistInterval, b.persist)
-	env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
-	env.Tasks.Every(cfg.ClientScan, b.expireClients)
-	b.every(cfg.PersistInterval, b.recordMaintainer())
-	b.every(clients.UnreadInterval, b.clients.UnreadChecker())
-	b.watchDurable()
+	b.startPeriodicTasks()
 	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil
+}
+
+// resolveAddr takes the broker's address from its listener.
+func (b *Broker) resolveAddr() (err error) {
+	if b.addr, err = netip.ParseAddrPort(b.listener.Addr()); err != nil {
+		return fmt.Errorf("transport listens on %q: %w", b.listener.Addr(), err)
+	}
+	at := hostPort{b.addr.Addr().String(), int(b.addr.Port())}
+	if b.cfg.DropIn != nil {
+		at.host = b.cfg.DropIn.Host
+	}
+	b.route.at.Store(&at)
+	configured, _ := netip.ParseAddrPort(b.cfg.Addr) // "" leaves the port to the transport
+	if l, ok := b.listener.(interface{ VIPError() error }); ok && l.VIPError() != nil && configured.Port() != 0 {
+		b.env.Log.Warn("no VIP channel on the port minus 2: free that port, or disable the channel in RocketMQ Dashboard and old Java clients",
+			"err", l.VIPError())
+	}
+	return nil
+}
+
+// loadState rebuilds what is derived from the log, and records the storage format and the setting Durable.
+func (b *Broker) loadState(ctx context.Context) error {
+	b.runner.Load(ctx, b.storage.Store())
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err := b.storage.Store().Measure(ctx); err != nil {
+		return err
+	}
+	if err := b.meta.RequireFormat(); err != nil { // on a full disk, consumers must still drain it
+		b.env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err, risk.Unprotected())
+	}
+	if err := b.meta.SaveMark(); err != nil { // likewise
+		b.env.Log.Error("the setting Durable is not recorded yet: do not start the directory without it", "err", err, risk.Unprotected())
+	}
+	return nil
+}
+
+func (b *Broker) startPeriodicTasks() {
+	b.env.Tasks.Every(b.cfg.RegisterInterval, b.register)
+	b.every(b.cfg.RegisterInterval, b.registrar.SpreadAgain) // its own task, so that an unresponsive master delays no registration
+	b.every(b.cfg.PersistInterval, b.persist)
+	b.env.Tasks.Every(b.cfg.PersistInterval, b.remoteFetcher())
+	b.env.Tasks.Every(b.cfg.ClientScan, b.expireClients)
+	b.every(b.cfg.PersistInterval, b.recordMaintainer())
+	b.every(clients.UnreadInterval, b.clients.UnreadChecker())
+	b.watchDurable()
 }
 
 // Drain leaves the routes, finishes the sends in flight and hands over the master

@@ -126,7 +126,10 @@ func (b *Broker) wireCore() error {
 	if err != nil {
 		return err
 	}
-	b.members, b.pullers, b.locks, b.waiters = groups.New(), groups.NewPullers(), queuelock.New(cfg.LockExpire), longpoll.New()
+	b.members = groups.New()
+	b.pullers = groups.NewPullers()
+	b.locks = queuelock.New(cfg.LockExpire)
+	b.waiters = longpoll.New()
 	outgoing := b.gate.Transport(cfg.Transport)
 	b.registrar = registrar.New(b.env, registrar.Config{
 		List: b.catchUp, NameServers: cfg.NameServers, Expire: cfg.BrokerExpire, Transport: outgoing, Topics: tables.Topics,
@@ -188,11 +191,22 @@ func (b *Broker) wireFeatures() {
 		deleted.Filter(r.Topic, &got)
 		return got, err
 	}, b.origin, cfg.Policy.OnlyCodes)
+	b.wireSending(log, deleted)
+	b.wireConsuming(log, deleted, scanner)
+	b.wireAdministration(deleted, scanner)
+	b.wireCatchUp()
+	b.stats.Requests = b.mux.Measure()
+	b.wireStorageHooks()
+}
+
+// wireSending builds the handlers of sends, retries and replies.
+func (b *Broker) wireSending(log *logstate.Log, deleted pop.Deleted) {
+	cfg := &b.cfg
 	b.send = send.New(b.env, b.mux, send.Config{
 		Addr: b.addr, MaxMessageSize: settings.NewValue(cfg.MaxMessageSize), DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members, Chaos: b.chaos,
-		MaxLightQueues: cfg.MaxLightQueues,
-		RetryLevels:    cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
+		MaxLightQueues: cfg.MaxLightQueues, RetryLevels: cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay),
+		State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
 		IsDeleted: deleted.Has, CheckUnnamed: func(topic string) error { return b.lite.CheckUnnamed(topic) },
 		Tombstone: func(ctx context.Context, q store.QueueID, keys string, bytes int) store.Purpose {
@@ -202,6 +216,11 @@ func (b *Broker) wireFeatures() {
 			return b.retention.Replace(group, position)
 		},
 	})
+}
+
+// wireConsuming builds the handlers for consumers, and the retention that follows their offsets.
+func (b *Broker) wireConsuming(log *logstate.Log, deleted pop.Deleted, scanner *scan.Scanner) {
+	cfg := &b.cfg
 	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events, Pending: b.pendingSizes}
 	b.retention.Full = func() { b.lite.Wake() }
 	b.progress = &progress.Tracker{
@@ -227,6 +246,11 @@ func (b *Broker) wireFeatures() {
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,
 		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks, Progress: b.progress, ProducerJoined: b.transactions.ProducerJoined,
 	})
+}
+
+// wireAdministration builds the admin handlers and compaction.
+func (b *Broker) wireAdministration(deleted pop.Deleted, scanner *scan.Scanner) {
+	cfg := &b.cfg
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
 		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats, Registered: b.registrar.Registered,
@@ -243,6 +267,11 @@ func (b *Broker) wireFeatures() {
 	node.Handle(b.mux, b.listJobs, access.Admin, node.MasterOnly)
 	node.Handle(b.mux, b.listScheduled, access.Admin, node.MasterOnly)
 	node.Handle(b.mux, b.readBackup, access.Admin, node.NoLease)
+}
+
+// wireCatchUp wraps handlers, so it must follow their registration.
+func (b *Broker) wireCatchUp() {
+	cfg := &b.cfg
 	own := &conn{broker: b, session: node.NewSession(b.lastSession.Add(1), protocol.Session{Node: b.name}, cfg.Access.Own())}
 	b.catchUp.Attach(b.mux, catchup.Broker{
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
@@ -252,7 +281,10 @@ func (b *Broker) wireFeatures() {
 		Role:        func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
 		Provisional: b.meta.Topics.Provisional, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit,
 	})
-	b.stats.Requests = b.mux.Measure()
+}
+
+// wireStorageHooks passes the store's events and queries to the features.
+func (b *Broker) wireStorageHooks() {
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,

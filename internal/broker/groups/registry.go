@@ -161,7 +161,9 @@ func New() *Registry {
 // Differs: RocketMQ has no memory limits. It keeps one fingerprint per group, so it
 // responds wrongly to members that differ elsewhere or that a restarted broker does not
 // know.
-func (g *Registry) Heartbeat(now time.Time, sessionID uint64, peer protocol.Handler, remote netip.AddrPort, r *protocol.HeartbeatRequest) (changes []Change, wanted bool, skipped int) {
+func (g *Registry) Heartbeat(
+	now time.Time, sessionID uint64, peer protocol.Handler, remote netip.AddrPort, r *protocol.HeartbeatRequest,
+) (changes []Change, wanted bool, skipped int) {
 	sets := make([]subscriptionSet, len(r.Consumers)) // copied outside the lock
 	if !r.WithoutSubscriptions {
 		for i := range r.Consumers {
@@ -226,26 +228,18 @@ const (
 	joinSkipped                    // over a memory limit
 )
 
-func (g *Registry) joinLocked(now time.Time, sessionID uint64, s *session, clientID string, remote netip.AddrPort, r *protocol.HeartbeatRequest, c *protocol.ConsumerData, t *subscriptionSet) (change Change, what joined) {
+// joinLocked adds or renews a session's membership in one consumer group.
+func (g *Registry) joinLocked(
+	now time.Time, sessionID uint64, s *session, clientID string, remote netip.AddrPort,
+	r *protocol.HeartbeatRequest, c *protocol.ConsumerData, t *subscriptionSet,
+) (change Change, what joined) {
 	gr := g.consumers[c.Group]
 	var reg *registration
 	if gr != nil {
 		reg = gr.registrations[sessionID]
 	}
 	other := reg != nil && reg.clientID != clientID // the session's client ID changed
-	more := memberBytes(c.Group, clientID)
-	if reg != nil {
-		more -= memberBytes(c.Group, reg.clientID)
-	}
-	switch {
-	case !r.WithoutSubscriptions:
-		more += 2 * t.bytes
-		if reg != nil {
-			more -= 2 * reg.bytes
-		}
-	case other:
-		more -= 2 * reg.bytes
-	}
+	more := joinBytes(reg, clientID, r, c, t)
 	if t.tooLarge || !g.chargeLocked(s, more) {
 		if reg != nil && !other {
 			reg.last = now
@@ -253,16 +247,8 @@ func (g *Registry) joinLocked(now time.Time, sessionID uint64, s *session, clien
 		return Change{}, joinSkipped
 	}
 	name := strings.Clone(c.Group)
-	if gr == nil {
-		gr = &group{registrations: make(map[uint64]*registration), clients: make(map[string]int), view: &view{model: c.Model}}
-		g.consumers[name] = gr
-		g.views.Store(name, gr.view)
-	}
+	gr = g.updateGroupLocked(name, gr, c)
 	change.Group = name
-	gr.from, gr.passive = c.From, c.Passive
-	if gr.view.model != c.Model {
-		g.publishLocked(name, gr, gr.view.withModel(c.Model))
-	}
 	if other {
 		if gr.remove(sessionID) {
 			change.Left, change.Reason = []string{reg.clientID}, Unregistered
@@ -301,11 +287,7 @@ func (g *Registry) joinLocked(now time.Time, sessionID uint64, s *session, clien
 	} else {
 		if !reg.subscribed || !slices.EqualFunc(reg.subscriptions, t.subscriptions, sameSubscription) {
 			different = different || known && !(reg.subscribed && slices.EqualFunc(reg.subscriptions, t.subscriptions, sameFilter))
-			gr.subscribedBytes += t.bytes - reg.bytes
-			reg.subscriptions = t.subscriptions
-			reg.kind = t.kind
-			reg.bytes = t.bytes
-			reg.subscribed = true
+			gr.setSubscriptions(reg, t)
 			g.declared.Store(memberKey{name, sessionID}, Declared(reg.subscriptions))
 		}
 		next, moved := gr.view.subscribe(reg.subscriptions)
@@ -324,6 +306,46 @@ func (g *Registry) joinLocked(now time.Time, sessionID uint64, s *session, clien
 		what |= joinChanged
 	}
 	return change, what
+}
+
+// joinBytes returns the additional memory that a heartbeat takes in one group. reg is nil for a new member.
+func joinBytes(reg *registration, clientID string, r *protocol.HeartbeatRequest, c *protocol.ConsumerData, t *subscriptionSet) int {
+	more := memberBytes(c.Group, clientID)
+	if reg != nil {
+		more -= memberBytes(c.Group, reg.clientID)
+	}
+	switch {
+	case !r.WithoutSubscriptions:
+		more += 2 * t.bytes
+		if reg != nil {
+			more -= 2 * reg.bytes
+		}
+	case reg != nil && reg.clientID != clientID: // the former client's subscriptions end
+		more -= 2 * reg.bytes
+	}
+	return more
+}
+
+// updateGroupLocked gives a group the settings of its latest heartbeat. It creates the group if gr is nil.
+func (g *Registry) updateGroupLocked(name string, gr *group, c *protocol.ConsumerData) *group {
+	if gr == nil {
+		gr = &group{registrations: make(map[uint64]*registration), clients: make(map[string]int), view: &view{model: c.Model}}
+		g.consumers[name] = gr
+		g.views.Store(name, gr.view)
+	}
+	gr.from, gr.passive = c.From, c.Passive
+	if gr.view.model != c.Model {
+		g.publishLocked(name, gr, gr.view.withModel(c.Model))
+	}
+	return gr
+}
+
+func (gr *group) setSubscriptions(reg *registration, t *subscriptionSet) {
+	gr.subscribedBytes += t.bytes - reg.bytes
+	reg.subscriptions = t.subscriptions
+	reg.kind = t.kind
+	reg.bytes = t.bytes
+	reg.subscribed = true
 }
 
 // Unregister removes the session from r's producer and consumer groups, if it is in them.

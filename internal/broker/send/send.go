@@ -108,7 +108,8 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	}
 	defer h.inFlight.Leave()
 	if q.SysFlag&(message.FlagNeedUnwrap|message.FlagInnerBatch) != 0 { // it would get one offset for all its messages
-		return nil, protocol.Errorf(protocol.MessageIllegal, "system flag %#x marks an inner batch, which only brokers make: send an ordinary batch", q.SysFlag)
+		return nil, protocol.Errorf(protocol.MessageIllegal,
+			"system flag %#x marks an inner batch, which only brokers create: send an ordinary batch", q.SysFlag)
 	}
 	topic, deadLetter, err := h.topicOf(q)
 	switch {
@@ -126,12 +127,7 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 		SysFlag:  q.SysFlag &^ (message.FlagTransactionMask | message.FlagCompacted | metadata.FlagDurable), // the properties and the topic decide
 		BornTime: q.BornTime.UnixMilli(), BornHost: session.Remote, StoreHost: h.Addr,
 	}
-	if topic.MultiTag {
-		rec.SysFlag |= message.FlagMultiTags
-	}
-	if topics.IsCompacted(topic.Attributes) {
-		rec.SysFlag |= message.FlagCompacted
-	}
+	rec.SysFlag |= flagsOf(&topic)
 	if message.IsRetryTopic(q.Topic) { // a consumer's own copy does not name its original
 		h.Meta.Mark.Inherit(&rec, nil)
 		defer h.syncOutcomes()
@@ -182,12 +178,30 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	} else {
 		h.Stats.Senders.Sent(at.StoreTime, session, q.ProducerGroup, n)
 	}
+	return h.respond(q, topic.Name, &opts, &at, n)
+}
+
+// flagsOf returns the system flags that a topic gives its messages.
+func flagsOf(topic *protocol.TopicConfig) (flags int32) {
+	if topic.MultiTag {
+		flags |= message.FlagMultiTags
+	}
+	if topics.IsCompacted(topic.Attributes) {
+		flags |= message.FlagCompacted
+	}
+	return flags
+}
+
+// respond returns the response for n stored messages, with an error if they are not as durable as required.
+func (h *Handlers) respond(
+	q *protocol.SendMessageRequest, topic string, opts *options, at *replication.Appended, n int,
+) (*protocol.SendMessageResponse, error) {
 	resp := &protocol.SendMessageResponse{
 		MsgID: message.OffsetMsgIDs(h.Addr, at.Position, n), QueueID: opts.queueID, QueueOffset: at.QueueOffset,
 		TransactionID: opts.uniqKey, Region: protocol.DefaultRegion, TraceOn: true,
 	}
 	if opts.due > 0 && !message.IsRetryTopic(q.Topic) {
-		resp.RecallHandle = recall.Handle{Topic: topic.Name, Broker: h.env.Name, Due: opts.due, UniqKey: opts.uniqKey}.String()
+		resp.RecallHandle = recall.Handle{Topic: topic, Broker: h.env.Name, Due: opts.due, UniqKey: opts.uniqKey}.String()
 	}
 	if at.FlushTimedOut && at.ReplicaErr == nil { // a replication error takes precedence
 		return resp, protocol.Errorf(protocol.FlushDiskTimeout, "stored at %s queue %d offset %d, but not flushed within %v",
