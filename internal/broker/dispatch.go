@@ -88,7 +88,9 @@ func (c *conn) handleOwn(ctx context.Context, q protocol.Request) (any, error) {
 
 // admit checks the access rule and the role, and applies injected faults around serve.
 // It returns the role under which the request ran.
-func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Route, info protocol.Info, q protocol.Request) (resp any, role *replication.Role, err error) {
+func (c *conn) admit(
+	ctx context.Context, caller *access.Caller, route node.Route, info protocol.Info, q protocol.Request,
+) (resp any, role *replication.Role, err error) {
 	b := c.broker
 	role = b.replica.Role()
 	if err := c.session.Authorize(caller, route, q, b.env.Log); err != nil {

@@ -41,7 +41,10 @@ func (b *Broker) ScheduledRecord(s Scheduled) ([]byte, error) {
 	if delays := b.delays.current.Load(); err != nil || delays != nil && delays.Dropped(r.Topic, s.level, s.offset) {
 		return nil, err
 	}
-	r.Position, r.StoreTime, r.StoreHost, r.PreparedTransactionOffset = v.Position(), v.StoreTime(), v.StoreHost(), 0
+	r.Position = v.Position()
+	r.StoreTime = v.StoreTime()
+	r.StoreHost = v.StoreHost()
+	r.PreparedTransactionOffset = 0
 	return message.AppendRecord(nil, &r)
 }
 

@@ -111,7 +111,9 @@ func (b *Broker) Group(name string) (Group, bool) {
 func (b *Broker) postponed(group string, q protocol.ConsumeStats) (sum int64) {
 	for part := range b.progress.Parts(group, q) {
 		n, ordered := b.popState.Postponed(group, part.Topic, part.QueueID)
-		if n > 0 && ordered || q.QueueID == protocol.AllQueues && (n > 0 || !b.progress.Lite.Reads(group, part.Topic)) {
+		isLite := q.QueueID == protocol.AllQueues
+		blocked := n > 0 && (ordered || isLite)
+		if blocked || isLite && !b.progress.Lite.Reads(group, part.Topic) {
 			n = part.Lag()
 		}
 		sum += n

@@ -130,9 +130,11 @@ func (g *Group) joined() bool {
 		if link, isSlave := r.MasterLink(); !isSlave || link.Err != nil {
 			continue
 		}
-		if !r.MetadataSynced() || !slices.ContainsFunc(slaves, func(s ha.SlaveStatus) bool {
-			return s.ID == r.ID() && (s.Connected || r.Failover()) && (s.InSync || s.LagRecords > 0)
-		}) {
+		hasJoined := func(s ha.SlaveStatus) bool {
+			replicates := s.InSync || s.LagRecords > 0
+			return s.ID == r.ID() && (s.Connected || r.Failover()) && replicates
+		}
+		if !r.MetadataSynced() || !slices.ContainsFunc(slaves, hasJoined) {
 			return false
 		}
 	}

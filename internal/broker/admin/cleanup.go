@@ -21,7 +21,9 @@ func (h *Handlers) deleteExpired(context.Context, *node.Session, *protocol.Delet
 
 // cleanUnusedTopics completes the deletion of topics that have queues and no config. A
 // slave has nothing to do: its master's deletions arrive through the log.
-func (h *Handlers) cleanUnusedTopics(ctx context.Context, session *node.Session, q *protocol.CleanUnusedTopicsRequest) (*protocol.CleanUnusedTopicsResponse, error) {
+func (h *Handlers) cleanUnusedTopics(
+	ctx context.Context, session *node.Session, q *protocol.CleanUnusedTopicsRequest,
+) (*protocol.CleanUnusedTopicsResponse, error) {
 	if !h.Replica.Role().Master {
 		return &protocol.CleanUnusedTopicsResponse{}, nil
 	}

@@ -20,7 +20,9 @@ func (h *Handlers) getBrokerConfig(context.Context, *node.Session, *protocol.Get
 // updateBrokerConfig changes settings of this broker only.
 //
 // Differs: RocketMQ accepts any key, also one without effect, and rewrites its file.
-func (h *Handlers) updateBrokerConfig(ctx context.Context, session *node.Session, q *protocol.UpdateBrokerConfigRequest) (*protocol.UpdateBrokerConfigResponse, error) {
+func (h *Handlers) updateBrokerConfig(
+	ctx context.Context, session *node.Session, q *protocol.UpdateBrokerConfigRequest,
+) (*protocol.UpdateBrokerConfigResponse, error) {
 	changed, err := h.Settings.Update(ctx, q.Settings)
 	if err != nil {
 		return nil, err

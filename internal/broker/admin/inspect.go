@@ -30,7 +30,9 @@ func (h *Handlers) getProducers(context.Context, *node.Session, *protocol.GetPro
 	return &protocol.GetProducersResponse{Groups: h.Members.AllProducers()}, nil
 }
 
-func (h *Handlers) getProducerConnection(_ context.Context, _ *node.Session, q *protocol.GetProducerConnectionRequest) (*protocol.GetProducerConnectionResponse, error) {
+func (h *Handlers) getProducerConnection(
+	_ context.Context, _ *node.Session, q *protocol.GetProducerConnectionRequest,
+) (*protocol.GetProducerConnectionResponse, error) {
 	resp := &protocol.GetProducerConnectionResponse{}
 	for _, p := range h.Members.AllProducers()[q.Group] {
 		resp.Members = append(resp.Members, p.Connection)
@@ -53,7 +55,9 @@ func (h *Handlers) subscription(group, topic string) *protocol.Subscription {
 	return nil
 }
 
-func (h *Handlers) getBrokerSystemTopics(context.Context, *node.Session, *protocol.GetBrokerSystemTopicsRequest) (*protocol.GetBrokerSystemTopicsResponse, error) {
+func (h *Handlers) getBrokerSystemTopics(
+	context.Context, *node.Session, *protocol.GetBrokerSystemTopicsRequest,
+) (*protocol.GetBrokerSystemTopicsResponse, error) {
 	resp := &protocol.GetBrokerSystemTopicsResponse{}
 	for _, topic := range h.Meta.Topics.All() {
 		if h.isSystem(topic.Name) {

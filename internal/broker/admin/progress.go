@@ -92,7 +92,9 @@ func (h *Handlers) getGroupTopics(_ context.Context, _ *node.Session, q *protoco
 	return &protocol.GetGroupTopicsResponse{Topics: h.Meta.Offsets.TopicsOf(q.Group), BrokerAddr: h.Addr}, nil
 }
 
-func (h *Handlers) getBrokerConsumeStats(ctx context.Context, _ *node.Session, q *protocol.GetBrokerConsumeStatsRequest) (*protocol.GetBrokerConsumeStatsResponse, error) {
+func (h *Handlers) getBrokerConsumeStats(
+	ctx context.Context, _ *node.Session, q *protocol.GetBrokerConsumeStatsRequest,
+) (*protocol.GetBrokerConsumeStatsResponse, error) {
 	resp := &protocol.GetBrokerConsumeStatsResponse{BrokerAddr: h.Addr, Groups: make(map[string][]protocol.GetConsumeStatsResponse)}
 	for scope := range h.Progress.Scopes() {
 		for _, name := range h.listedTopics(scope) {
@@ -109,7 +111,9 @@ func (h *Handlers) getBrokerConsumeStats(ctx context.Context, _ *node.Session, q
 	return resp, nil
 }
 
-func (h *Handlers) getConsumeTimeSpan(ctx context.Context, _ *node.Session, q *protocol.GetConsumeTimeSpanRequest) (*protocol.GetConsumeTimeSpanResponse, error) {
+func (h *Handlers) getConsumeTimeSpan(
+	ctx context.Context, _ *node.Session, q *protocol.GetConsumeTimeSpanRequest,
+) (*protocol.GetConsumeTimeSpanResponse, error) {
 	topic, err := h.Meta.Topic(q.Topic)
 	if err != nil {
 		return nil, err

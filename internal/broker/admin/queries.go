@@ -55,7 +55,9 @@ func (h *Handlers) searchOffset(_ context.Context, session *node.Session, q *pro
 	return &protocol.SearchOffsetResponse{Offset: offset}, nil
 }
 
-func (h *Handlers) getEarliestStoreTime(_ context.Context, _ *node.Session, q *protocol.GetEarliestStoreTimeRequest) (*protocol.GetEarliestStoreTimeResponse, error) {
+func (h *Handlers) getEarliestStoreTime(
+	_ context.Context, _ *node.Session, q *protocol.GetEarliestStoreTimeRequest,
+) (*protocol.GetEarliestStoreTimeResponse, error) {
 	stored, err := h.Storage.Store().EarliestStoreTime(q.Topic, q.QueueID)
 	if err != nil && !errors.Is(err, store.ErrNoRecord) {
 		return nil, h.Storage.ReadError(err)

@@ -38,7 +38,9 @@ func (h *Handlers) readSnapshot(ctx context.Context, s *node.Session, q *protoco
 // returns all offsets. The position is read after them, so that it covers them.
 //
 // Differs: RocketMQ's slaves overwrite their own commits with the master's.
-func (h *Handlers) getAllConsumerOffset(_ context.Context, _ *node.Session, q *protocol.GetAllConsumerOffsetRequest) (*protocol.GetAllConsumerOffsetResponse, error) {
+func (h *Handlers) getAllConsumerOffset(
+	_ context.Context, _ *node.Session, q *protocol.GetAllConsumerOffsetRequest,
+) (*protocol.GetAllConsumerOffsetResponse, error) {
 	if err := h.Meta.MergeOffsets(q.Own, q.Epoch); err != nil {
 		return nil, err
 	}

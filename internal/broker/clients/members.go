@@ -46,7 +46,9 @@ func (h *Handlers) getConsumerList(_ context.Context, session *node.Session, q *
 	return &protocol.GetConsumerListResponse{ClientIDs: ids}, nil
 }
 
-func (h *Handlers) getConsumerConnection(_ context.Context, _ *node.Session, q *protocol.GetConsumerConnectionRequest) (*protocol.GetConsumerConnectionResponse, error) {
+func (h *Handlers) getConsumerConnection(
+	_ context.Context, _ *node.Session, q *protocol.GetConsumerConnectionRequest,
+) (*protocol.GetConsumerConnectionResponse, error) {
 	g, ok := h.Members.Snapshot(q.Group)
 	if !ok {
 		return nil, protocol.Errorf(protocol.ConsumerNotOnline, "the consumer group[%s] not online", truncate.Name(q.Group))

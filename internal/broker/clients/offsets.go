@@ -18,7 +18,9 @@ func (h *Handlers) handleOffsets(mux node.Mux) {
 
 // queryConsumerOffset returns a committed offset. A group without one may get its startOffset.
 // Java: ConsumerManageProcessor.queryConsumerOffset.
-func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session, q *protocol.QueryConsumerOffsetRequest) (*protocol.QueryConsumerOffsetResponse, error) {
+func (h *Handlers) queryConsumerOffset(
+	_ context.Context, session *node.Session, q *protocol.QueryConsumerOffsetRequest,
+) (*protocol.QueryConsumerOffsetResponse, error) {
 	if err := h.Progress.Replica.AwaitsLog(); err != nil { // a consumer would start at a backup's offset, or at the end
 		return nil, err
 	}
@@ -49,7 +51,11 @@ func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session,
 func (h *Handlers) startOffset(q *protocol.QueryConsumerOffsetRequest, member bool) (offset int64, ok bool) {
 	first := h.Storage.Store().MinOffset(q.Topic, q.QueueID)
 	if q.CommittedOnly {
-		return first, member && h.Progress.FromStart(q.Group, q.Topic) || (member || q.WithIncarnation) && h.Progress.AwaitsProgress()
+		if member && h.Progress.FromStart(q.Group, q.Topic) {
+			return first, true
+		}
+		isConsumer := member || q.WithIncarnation
+		return first, isConsumer && h.Progress.AwaitsProgress()
 	}
 	// Without an offset in an empty queue, clients query its end, and skip what is sent in between.
 	if first == 0 && (h.Progress.ChoosesStart(q.Group, q.Topic) || h.Storage.Store().MaxOffset(q.Topic, q.QueueID) > 0) {
@@ -62,7 +68,9 @@ func (h *Handlers) startOffset(q *protocol.QueryConsumerOffsetRequest, member bo
 	return offset, ok
 }
 
-func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Session, q *protocol.UpdateConsumerOffsetRequest) (*protocol.UpdateConsumerOffsetResponse, error) {
+func (h *Handlers) updateConsumerOffset(
+	ctx context.Context, session *node.Session, q *protocol.UpdateConsumerOffsetRequest,
+) (*protocol.UpdateConsumerOffsetResponse, error) {
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
 	}

@@ -49,13 +49,17 @@ func notOnline(group, clientID string) error {
 	return protocol.Errorf(protocol.SystemError, "The Consumer <%s> <%s> not online", truncate.Name(group), truncate.Name(clientID))
 }
 
-func (h *Handlers) getConsumerRunningInfo(ctx context.Context, _ *node.Session, q *protocol.GetConsumerRunningInfoRequest) (*protocol.GetConsumerRunningInfoResponse, error) {
+func (h *Handlers) getConsumerRunningInfo(
+	ctx context.Context, _ *node.Session, q *protocol.GetConsumerRunningInfoRequest,
+) (*protocol.GetConsumerRunningInfoResponse, error) {
 	return callMember(ctx, h.Members, q.Group, q.ClientID, relayTimeout, q)
 }
 
 // consumeDirectly passes a stored message to one consumer's handler and returns
 // the result.
-func (h *Handlers) consumeDirectly(ctx context.Context, _ *node.Session, q *protocol.ConsumeMessageDirectlyRequest) (*protocol.ConsumeMessageDirectlyResponse, error) {
+func (h *Handlers) consumeDirectly(
+	ctx context.Context, _ *node.Session, q *protocol.ConsumeMessageDirectlyRequest,
+) (*protocol.ConsumeMessageDirectlyResponse, error) {
 	if _, ok := h.Members.Peers(q.Group)[q.ClientID]; !ok {
 		return nil, notOnline(q.Group, q.ClientID)
 	}

@@ -153,7 +153,12 @@ func (s *Settings) Inherit(now time.Time, configs []protocol.GroupConfig, all bo
 	diff, err := s.Update(now, func(tx *tx) error {
 		for _, c := range configs {
 			own, ok := tx.Get(c.Name)
-			if CheckConfig(c) != nil || brokerlist.HasDefaults(c) && len(c.RequestModes) == 0 && (ok || !all) {
+			if CheckConfig(c) != nil {
+				continue
+			}
+			hasSettings := !brokerlist.HasDefaults(c) || len(c.RequestModes) > 0
+			mustCreate := all && !ok
+			if !hasSettings && !mustCreate {
 				continue
 			}
 			modes := make(map[string]protocol.RequestMode)

@@ -175,10 +175,12 @@ func (s *Service) plan(c *change, q *protocol.SyncLiteRequest) error {
 	status, _ := s.Lite.Status(c.client)
 	switch _, total := s.Lite.Len(); {
 	case c.own > 0 && status.Queues+c.own > settings.Limit() && !settings.Wildcard:
-		return protocol.Errorf(protocol.LiteQuotaExceeded, "a client of group %s may subscribe to %d lite topics: unsubscribe from some, or raise lite.sub.client.quota",
+		return protocol.Errorf(protocol.LiteQuotaExceeded,
+			"a client of group %s may subscribe to %d lite topics: unsubscribe from some, or raise lite.sub.client.quota",
 			q.Group, settings.Limit())
 	case c.all > 0 && total+c.all > maxSubscriptions:
-		return protocol.Errorf(protocol.LiteQuotaExceeded, "%s holds at most %d subscriptions to lite topics: unsubscribe from some", s.Env.Name, maxSubscriptions)
+		return protocol.Errorf(protocol.LiteQuotaExceeded,
+			"%s holds at most %d subscriptions to lite topics: unsubscribe from some", s.Env.Name, maxSubscriptions)
 	}
 	return nil
 }

@@ -87,7 +87,11 @@ func NewRunner(cfg store.Config, machines ...Machine) *Runner {
 // meanwhile. If the log is unreadable, Err says so and the whole log stays pinned.
 func (r *Runner) Load(ctx context.Context, st *store.Store) {
 	r.mu.Lock()
-	r.store, r.err, r.keepFrom, r.candidate.keepFrom, r.candidate.asOf = st, errLoading, 0, 0, 0
+	r.store = st
+	r.err = errLoading
+	r.keepFrom = 0
+	r.candidate.keepFrom = 0
+	r.candidate.asOf = 0
 	r.mu.Unlock()
 
 	position, size := r.restore(st)

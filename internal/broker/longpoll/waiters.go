@@ -89,7 +89,9 @@ func (w *Waiters) slot(topic string, queueID int) uint64 {
 // ready is false and a nil match is true. Both run without a lock. match runs on the
 // goroutine that stores messages, must be fast, and may still be running after Wait
 // returns.
-func (w *Waiters) Wait(ctx context.Context, topic string, queueID int, offset int64, match func(tagsCode int64) bool, d time.Duration, ready func() bool) Outcome {
+func (w *Waiters) Wait(
+	ctx context.Context, topic string, queueID int, offset int64, match func(tagsCode int64) bool, d time.Duration, ready func() bool,
+) Outcome {
 	if ctx.Err() != nil {
 		return Canceled
 	}

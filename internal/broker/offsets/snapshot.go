@@ -127,9 +127,12 @@ func (t *Table) Replace(all protocol.OffsetTable, omitted snapshot.Omitted, befo
 		}
 	}
 	for at, known := range t.own {
-		_, untold := waits[at]
+		_, resetWaits := waits[at]
 		their, copied := theirs[at]
-		if cell := t.cells[at]; cell == nil || t.moves.since(at, known) || copied && their >= cell.Load() && !untold {
+		cell := t.cells[at]
+		obsolete := cell == nil || t.moves.since(at, known)
+		masterHasIt := !obsolete && copied && their >= cell.Load() && !resetWaits
+		if obsolete || masterHasIt {
 			delete(t.own, at)
 		} else {
 			t.own[at] = min(known, t.moves.count) // a master that started empty restarts its move numbers

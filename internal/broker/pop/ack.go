@@ -225,7 +225,9 @@ func (s *Service) lookup(q *queue, a *protocol.Ack, now int64) (*entry, error) {
 
 // changeInvisibleTime gives an entry a new deadline and, unless it is a renewal, a new
 // receipt. It does not count as a delivery. Java: ChangeInvisibleTimeProcessor.
-func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *protocol.ChangeInvisibleTimeRequest) (*protocol.ChangeInvisibleTimeResponse, error) {
+func (s *Service) changeInvisibleTime(
+	ctx context.Context, _ *node.Session, q *protocol.ChangeInvisibleTimeRequest,
+) (*protocol.ChangeInvisibleTimeResponse, error) {
 	if q.Invisible < 0 || q.Invisible > maxChangedInvisible {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "the invisible time is %v, it must be 0s to %v", q.Invisible, maxChangedInvisible)
 	}

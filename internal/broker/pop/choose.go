@@ -338,7 +338,8 @@ func (p *picked) leaveOut(r *request, now int64) {
 
 // chooseNew selects messages that were never popped.
 func (s *Service) chooseNew(r *request, sel *selection, p *picked, now int64) error {
-	if p.blocked || r.ordered && len(p.due) > 0 || p.start >= p.end || sel.full() {
+	redeliversFirst := r.ordered && len(p.due) > 0
+	if p.blocked || redeliversFirst || p.start >= p.end || sel.full() {
 		return nil
 	}
 	if !sel.lanes.covers(p.Queue) {

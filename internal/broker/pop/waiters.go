@@ -91,10 +91,16 @@ func (w *waiters) wake(k Key, orderedOnly bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, l := range w.byTopic[k.Topic] {
-		if (l.Queue == k.Queue || l.Queue == protocol.AllQueues) && (k.Group == "" || k.Group == l.Group) && (l.ordered || !orderedOnly) {
+		if l.waitsFor(k) && (l.ordered || !orderedOnly) {
 			l.wake()
 		}
 	}
+}
+
+// waitsFor reports whether a line of k's topic matches its queue and group. An empty group matches all.
+func (l *line) waitsFor(k Key) bool {
+	readsQueue := l.Queue == k.Queue || l.Queue == protocol.AllQueues
+	return readsQueue && (k.Group == "" || k.Group == l.Group)
 }
 
 // wakeGroup wakes the lines of a group. An empty group stands for all groups.

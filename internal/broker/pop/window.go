@@ -28,7 +28,8 @@ func (s *Service) BeforeCommit(ctx context.Context, q *protocol.UpdateConsumerOf
 	s.State.view(k, func(state *queue) {
 		rewinds := q.Offset < previous && state.committed() < previous // pulls had passed an entry
 		resumes := state.attempt != neverPopped || state.find(q.Offset) != nil
-		replays = q.Offset < state.next && (q.Replay || q.Window == nil && (rewinds || !resumes))
+		impliesReplay := q.Window == nil && (rewinds || !resumes)
+		replays = q.Offset < state.next && (q.Replay || impliesReplay)
 	})
 	if !replays {
 		return nil

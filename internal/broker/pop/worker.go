@@ -126,11 +126,13 @@ func (w *worker) deadLetter(k Key) error {
 	committed, _ := w.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
 	group, configured := w.Log.Meta.Groups.Get(k.Group)
 	_, hasTopic := w.Log.Meta.Topics.Get(k.Topic)
+	dropsFailed := configured && group.RetryQueues <= 0
 	var unstored error
 	for bytes := 0; len(due) > 0 && bytes < scan.MaxBytes; due = due[1:] {
 		e := due[0]
 		v, err := w.reread(k, e)
-		if e.offset < committed || !hasTopic || configured && group.RetryQueues <= 0 || v == nil && err == nil {
+		messageGone := v == nil && err == nil
+		if e.offset < committed || !hasTopic || dropsFailed || messageGone {
 			c.closed = append(c.closed, e.offset)
 			continue
 		}

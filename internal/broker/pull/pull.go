@@ -120,7 +120,9 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 }
 
 // serve is pull for a valid request, which began in the given incarnation of its queue.
-func (h *Handlers) serve(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter, incarnation string) (*protocol.PullMessageResponse, error) {
+func (h *Handlers) serve(
+	ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter, incarnation string,
+) (*protocol.PullMessageResponse, error) {
 	if resp := h.redirect(session, q); resp != nil {
 		return resp, nil
 	}
@@ -138,7 +140,9 @@ func (h *Handlers) serve(ctx context.Context, session *node.Session, q *protocol
 	if err != nil || resp.Code != protocol.PullNotFound || q.Suspend <= 0 {
 		return resp, err
 	}
-	if q.Epoch == protocol.AskEpoch && resp.Epoch > 0 || q.Incarnation == protocol.AskIncarnation && incarnation != "" && q.Offset > 0 {
+	needsEpoch := q.Epoch == protocol.AskEpoch && resp.Epoch > 0
+	needsIncarnation := q.Incarnation == protocol.AskIncarnation && incarnation != "" && q.Offset > 0
+	if needsEpoch || needsIncarnation {
 		return resp, nil
 	}
 	return h.longPoll(ctx, session, q, sel, role)
@@ -168,7 +172,9 @@ const skipInterval = 5 * time.Second
 // longPoll waits for messages. It returns an empty response only after q.Suspend, or to
 // move the client past messages that do not match.
 // Java: PullRequestHoldService.
-func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter, role *replication.Role) (resp *protocol.PullMessageResponse, err error) {
+func (h *Handlers) longPoll(
+	ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter, role *replication.Role,
+) (resp *protocol.PullMessageResponse, err error) {
 	deadline, check := time.Now().Add(q.Suspend), time.Now().Add(skipInterval)
 	deleted := func() bool {
 		_, ok := h.Meta.Topics.Get(q.Topic)

@@ -50,7 +50,9 @@ func (t *Table) Lock(group, client string, queues []message.Queue, now time.Time
 	locked := make([]message.Queue, 0, len(queues))
 	for _, q := range queues {
 		held, ok := t.groups[group][q]
-		if ok && held.client != client && t.aliveLocked(held, now) || !ok && (t.size == MaxLocks || len(q.Topic)+len(q.BrokerName) > maxNames) {
+		heldByOther := ok && held.client != client && t.aliveLocked(held, now)
+		overLimit := !ok && (t.size == MaxLocks || len(q.Topic)+len(q.BrokerName) > maxNames)
+		if heldByOther || overLimit {
 			continue
 		}
 		q.Topic, q.BrokerName = strings.Clone(q.Topic), strings.Clone(q.BrokerName)

@@ -32,7 +32,11 @@ func (r *Replica) OnSynced(position int64) {
 func (r *Replica) startStaticMaster(ctx context.Context) error {
 	saved := r.state.saved.Load()
 	replaced := r.state.fromBackup || r.storage.Written() == 0 && min(r.lastEpoch(), saved.Epoch) == 0 // a backup has promised no epoch
-	hadSlave := r.cfg.SlaveHasLog || saved.Restoring || (replaced || saved.LostTables != 0) && r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)
+	mayLackData := replaced || saved.LostTables != 0
+	hadSlave := r.cfg.SlaveHasLog || saved.Restoring
+	if !hadSlave && mayLackData && r.cfg.GroupSize == 0 {
+		hadSlave = r.hooks.HadSlave(ctx)
+	}
 	r.noTableSource.Store(!hadSlave)
 	if saved.Restoring || replaced && hadSlave {
 		r.logCopy.Store(mustCopy)
@@ -121,23 +125,30 @@ func (r *Replica) prepareEpoch(ctx context.Context, connected bool, beforeRestor
 	}
 	r.beginStaticRun()
 	// A new log may replace a lost one, whose epochs only a slave knows.
-	if !asked && !connected && r.lastEpoch() == 0 && (!r.cfg.Sync || r.state.newLog) {
+	neverSawSlave := !asked && !connected && r.lastEpoch() == 0
+	if neverSawSlave && (!r.cfg.Sync || r.state.newLog) {
 		return nil, nil
 	}
 	return r.beginStaticEpoch(ctx)
 }
 
+// The values of Replica.staticRun, in their order.
+const (
+	runNotBegun int32 = iota
+	runUnsaved        // see saveStaticRun
+	runSaved
+)
+
 // beginStaticRun precedes the first append of a master without failover.
 func (r *Replica) beginStaticRun() {
 	r.logCopy.CompareAndSwap(mustCopy, noCopy)
-	if r.runBegun {
+	if r.staticRun.Load() != runNotBegun {
 		return
 	}
-	r.runBegun = true
 	if r.state.tailLost || r.meta.OffsetsLowered {
 		r.meta.SuspectLostTail(r.storage.Written()+1, r.lastEpoch())
 	}
-	r.runUnsaved.Store(true)
+	r.staticRun.Store(runUnsaved)
 	if err := r.saveStaticRun(); err != nil { // a full disk must not prevent reads
 		r.env.Log.Error("replication state not persisted", "err", err)
 	}
@@ -146,14 +157,16 @@ func (r *Replica) beginStaticRun() {
 // saveStaticRun saves the start of this run unless it is saved. Until then the file may describe
 // a clean shutdown, which would hide the loss of unsynced records at the next start.
 func (r *Replica) saveStaticRun() error {
-	if !r.runUnsaved.Load() {
+	if r.staticRun.Load() != runUnsaved {
 		return nil
 	}
 	err := errors.Join(r.meta.PersistLostTail(), r.meta.SaveLowered())
 	if err == nil {
 		err = r.state.beginStaticRun(r.cfg.SyncFlush)
 	}
-	r.runUnsaved.CompareAndSwap(true, err != nil)
+	if err == nil {
+		r.staticRun.Store(runSaved)
+	}
 	return err
 }
 

@@ -12,7 +12,9 @@ import (
 
 // dialWhenWritable returns a dial that first repairs a read-only log. The repair may read much
 // of the master's log, so it runs under the role's context. lossEpoch is ha.ReceiverConfig's.
-func (r *Replica) dialWhenWritable(role context.Context, dial func(context.Context) (net.Conn, error), lossEpoch int64) func(context.Context) (net.Conn, error) {
+func (r *Replica) dialWhenWritable(
+	role context.Context, dial func(context.Context) (net.Conn, error), lossEpoch int64,
+) func(context.Context) (net.Conn, error) {
 	renounced := r.renounced.Load()
 	return func(ctx context.Context) (net.Conn, error) {
 		if !r.storage.ReadOnly() {
@@ -50,7 +52,7 @@ func (r *Replica) checkMasterCopy(ctx context.Context, end, lossEpoch int64) err
 	held, epoch := short.LastHeld()
 	p, err := r.dialMasterPeer(ctx)
 	if err != nil {
-		return fmt.Errorf("ask the master for its copy: %w", err)
+		return fmt.Errorf("request the master's copy: %w", err)
 	}
 	defer p.conn.Close()
 	if p.log, err = r.readPeer(ctx, p, held); err != nil {

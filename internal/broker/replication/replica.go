@@ -106,8 +106,6 @@ type Replica struct {
 
 	// Used only by the goroutine that changes roles.
 	roleTasks    *node.Tasks
-	runBegun     bool              // see beginStaticRun
-	runUnsaved   atomic.Bool       // see saveStaticRun
 	nextListener *epochListener    // holds slaves that connect during a promotion
 	snapshot     snapshot.Snapshot // from the master that hands over
 
@@ -121,6 +119,7 @@ type Replica struct {
 	masterFirst   atomic.Int64                // see MasterFirst
 	tables        atomic.Int32                // tablesLoaded, tablesRewound or tablesCopied
 	noTableSource atomic.Bool                 // the master knew of no slave at its start, or cannot read from its slaves
+	staticRun     atomic.Int32                // runNotBegun, runUnsaved or runSaved
 	logCopy       atomic.Int32                // noCopy, mayCopy or mustCopy
 	renounced     atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
 	noEpoch       atomic.Pointer[error]       // why a master without failover cannot begin its epoch

@@ -52,7 +52,7 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 	if p.log.Promised == 0 {
 		return nil // it has never followed a master
 	}
-	if whole && !r.runBegun { // a part of the log must not pass for the whole, at the next attempt or start
+	if whole && r.staticRun.Load() == runNotBegun { // a part of the log must not pass for the whole, at the next attempt or start
 		r.logCopy.Store(mustCopy)
 		if err := r.state.update(func(next *savedState) bool {
 			next.Restoring = true
@@ -73,7 +73,8 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 	}
 	r.state.fromBackup = r.state.fromBackup && p.log.End < end // a backup's tables stay only beside a shorter log
 	// Asynchronous replication promises no more than the master had synced.
-	if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || whole || p.log.Confirmed > end) {
+	needsTail := r.cfg.Sync || r.state.truncated || whole || p.log.Confirmed > end
+	if p.log.End > end && !r.storage.ReadOnly() && needsTail {
 		before()
 		r.store().AwaitEpoch()
 		r.store().AddPauses(p.log.Pauses)

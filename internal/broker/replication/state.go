@@ -29,17 +29,17 @@ type State struct {
 	newLog      bool           // the directory held no log at this start
 	fromBackup  bool           // it holds a backup on which no master has begun a run, and no slave's tables are newer
 	tailLost    bool           // a master without failover may have lost acknowledged records before this start
-	wasCut      bool           // it has truncated a corrupt log, to restore the rest from a slave
+	truncated   bool           // it has truncated a corrupt log, to restore the rest from a slave
 	topicsLost  bool           // the topic table was missing or corrupt at this start
 	confirmed   node.HighWater // current value of savedState.Confirmed
 	preElection atomic.Int64   // current value of savedState.PreElection
 
-	turn  slowlock.Mutex             // serialises saves; guards unstored, unrestored and stores to saved
+	turn  slowlock.Mutex             // serialises saves; guards incarnationUnsaved, restorePending and stores to saved
 	saved atomic.Pointer[savedState] // immutable
-	// unstored means that a full disk has kept the current incarnation from being saved.
-	unstored bool
-	// unrestored means that tailLost has not been acted on, so its evidence must stay.
-	unrestored bool
+	// incarnationUnsaved means that a full disk has kept the current incarnation from being saved.
+	incarnationUnsaved bool
+	// restorePending means that tailLost has not been acted on, so its evidence must stay.
+	restorePending bool
 }
 
 // savedState is the content of config/replication.json.
@@ -96,7 +96,8 @@ func LoadState(dir string, noSync bool, disk *vfs.FS, log *slog.Logger) (*State,
 	}
 	s.saved.Store(saved)
 	s.tailLost = saved.Static && saved.Failover == nil && !saved.logIntact()
-	s.unrestored, s.fromBackup = s.tailLost, !saved.tracksRuns() && saved.Epoch == 0 && saved.Confirmed > 0 && !saved.Restoring // see BackupFiles
+	s.restorePending = s.tailLost
+	s.fromBackup = !saved.tracksRuns() && saved.Epoch == 0 && saved.Confirmed > 0 && !saved.Restoring // see BackupFiles
 	s.confirmed.Store(saved.Confirmed)
 	s.preElection.Store(saved.PreElection)
 	return s, nil
@@ -127,7 +128,7 @@ func (s *State) MarkClosed(consumed bool) error {
 	return s.update(func(next *savedState) bool {
 		next.Closed = true
 		next.Consumed = consumed
-		return next.tracksRuns() && !s.unstored && !s.unrestored
+		return next.tracksRuns() && !s.incarnationUnsaved && !s.restorePending
 	})
 }
 
@@ -201,8 +202,8 @@ func (s *State) setLost(lost, restored metadata.TableSet) error {
 func (s *State) loseTail() error {
 	return s.update(func(next *savedState) bool {
 		s.tailLost = true
-		s.unrestored = true
-		s.wasCut = true
+		s.restorePending = true
+		s.truncated = true
 		next.Static = true
 		next.Boot = ""
 		next.Closed = false
@@ -215,7 +216,7 @@ func (s *State) loseTail() error {
 // lost tail, so that must have been acted on.
 func (s *State) beginStaticRun(syncs bool) error {
 	return s.update(func(next *savedState) bool {
-		s.unrestored, next.Restoring = false, false
+		s.restorePending, next.Restoring = false, false
 		next.Static = true
 		next.Boot = bootID
 		next.Closed = false
@@ -225,12 +226,12 @@ func (s *State) beginStaticRun(syncs bool) error {
 }
 
 // nextIncarnation begins an incarnation over a log that ends at end. syncs says
-// whether it will sync before acknowledging. On a full disk it begins unstored and
+// whether it will sync before acknowledging. On a full disk it begins incarnationUnsaved and
 // cannot take part in elections until saveElection succeeds.
 func (s *State) nextIncarnation(syncs bool, end int64) (_ ha.ReplicaState, stored bool, _ error) {
 	s.turn.Lock()
 	defer s.turn.Unlock()
-	s.unrestored = false
+	s.restorePending = false
 	next := *s.saved.Load()
 	election := ha.NextLife(next.Failover, newIncarnation(), next.logIntact() && !s.newLog)
 	if next.Failover == nil || next.Failover.Seen == 0 {
@@ -248,7 +249,7 @@ func (s *State) nextIncarnation(syncs bool, end int64) (_ ha.ReplicaState, store
 	err := s.saveLocked(next)
 	if store.IsDiskFull(err) && !s.newLog { // a new log must not pass for the old one at the next start
 		s.saved.Store(&next)
-		s.unstored = true
+		s.incarnationUnsaved = true
 		return election, false, nil
 	}
 	return election, err == nil, err
@@ -309,6 +310,6 @@ func (s *State) saveLocked(next savedState) error {
 		return fmt.Errorf("replication: %w", err)
 	}
 	s.saved.Store(&next)
-	s.unstored = false
+	s.incarnationUnsaved = false
 	return nil
 }

@@ -63,7 +63,7 @@ func TestAnUnsavedIncarnationKeepsThePreviousOne(t *testing.T) {
 			var s savedState
 			require.NoError(t, json.Unmarshal(again, &s))
 			r.saved.Store(&s)
-			r.unstored = false
+			r.incarnationUnsaved = false
 			next, _, err := r.nextIncarnation(true, 10)
 			require.NoError(t, err)
 			assert.Equal(t, x.clean, next.Clean)

@@ -196,7 +196,10 @@ func (s *Scanner) scan(st *store.Store, topic string, queueID int, sql string, c
 				res.Status, res.Records = store.GetFound, append(res.Records, record)
 			}
 		}
-		c.Next, res.Next, res.Min, res.Max, res.Lost = got.Next, got.Next, got.Min, got.Max, append(res.Lost, got.Lost...)
+		c.Next = got.Next
+		res.Next = got.Next
+		res.Min, res.Max = got.Min, got.Max
+		res.Lost = append(res.Lost, got.Lost...)
 		if len(res.Records) == want || got.Next == got.Max || c.exhausted() {
 			return res, nil
 		}

@@ -23,7 +23,8 @@ func (h *Handlers) liteQueues(topic, name, list string) (string, error) {
 	case message.IsLightQueue(topic) || topics.IsCompacted(config.Attributes):
 		return "", protocol.Errorf(protocol.MessageIllegal, "topic %s is compacted or a light queue, and can't have lite topics: use an ordinary topic", topic)
 	case !h.env.Warnings.Use(h.env.Policy.LightQueues, apache.LightQueue(), topic):
-		return "", protocol.Errorf(protocol.RequestCodeNotSupported, "lite topics need light queues: set %s=true and %s=true", apache.KeyLightQueues, apache.KeyMultiDispatch)
+		return "", protocol.Errorf(protocol.RequestCodeNotSupported, "lite topics need light queues: set %s=true and %s=true",
+			apache.KeyLightQueues, apache.KeyMultiDispatch)
 	case list == "":
 		return lite.Queue(topic, name), nil
 	}

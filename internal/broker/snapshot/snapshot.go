@@ -53,7 +53,7 @@ func (s Snapshot) Encode() []byte {
 	return out
 }
 
-var errOffsets = errors.New("malformed metadata snapshot: its offsets are cut short")
+var errOffsets = errors.New("malformed metadata snapshot: its offsets are truncated")
 
 // Decode is the inverse of Encode. It does not retain data.
 func Decode(data []byte) (s Snapshot, _ error) {

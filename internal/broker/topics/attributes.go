@@ -199,7 +199,8 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 			delete(all, name)
 			continue
 		case !ok && name == attrExpiration:
-			return "", protocol.Errorf(protocol.SystemError, "topic[%s]: attribute %s is %.40q, must be up to %d minutes, or -1 for none", topic, name, value, MaxLiteExpiration)
+			return "", protocol.Errorf(protocol.SystemError, "topic[%s]: attribute %s is %.40q, must be up to %d minutes, or -1 for none",
+				topic, name, value, MaxLiteExpiration)
 		case !ok:
 			return "", protocol.Errorf(protocol.SystemError, "topic[%s]: value %q of attribute %s is not supported", topic, value, name)
 		}

@@ -30,7 +30,9 @@ func (t *Table) adopt(c protocol.TopicConfig) (_ protocol.TopicConfig, ok bool, 
 // shape returns the config of a missing topic with at least n queues. It runs under the
 // table's lock. A topic with too few read and write queues gains only read queues. Illegal
 // names and IDs are skipped. The error is the save error.
-func (t *Table) EnsureQueues(now time.Time, queues iter.Seq2[string, int], shape func(topic string, n int) protocol.TopicConfig) (made []protocol.TopicConfig, err error) {
+func (t *Table) EnsureQueues(
+	now time.Time, queues iter.Seq2[string, int], shape func(topic string, n int) protocol.TopicConfig,
+) (made []protocol.TopicConfig, err error) {
 	need := make(map[string]int)
 	for name, id := range queues {
 		if id >= 0 && id < MaxQueues && checkName(name) == nil {
