@@ -11,7 +11,7 @@
 //
 // A slave holds its master's table (Follow, Replace) and the commits that it receives
 // while consumers cannot reach the master (Own). The master merges those (Merge) by the
-// rule in own.go.
+// rule in slave_commits.go.
 //
 // After a crash a group resumes at the last persisted offsets, so some messages are
 // redelivered. The log may have lost more than the table, so Clamp lowers each offset to

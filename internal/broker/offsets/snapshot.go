@@ -87,7 +87,7 @@ func (t *Table) copyLocked(omitted snapshot.Omitted) protocol.OffsetTable {
 }
 
 // Replace atomically copies a master's table to a slave. It keeps the own offsets that win
-// by the rule in own.go. The next Persist saves the result. Call it only once the slave's
+// by the rule in slave_commits.go. The next Persist saves the result. Call it only once the slave's
 // log durably has the position that the table depends on: messages marked as consumed must
 // not be lost.
 //
