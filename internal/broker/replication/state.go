@@ -226,7 +226,7 @@ func (s *State) beginStaticRun(syncs bool) error {
 }
 
 // nextIncarnation begins an incarnation over a log that ends at end. syncs says
-// whether it will sync before acknowledging. On a full disk it begins incarnationUnsaved and
+// whether it will sync before acknowledging. On a full disk it sets incarnationUnsaved and
 // cannot take part in elections until saveElection succeeds.
 func (s *State) nextIncarnation(syncs bool, end int64) (_ ha.ReplicaState, stored bool, _ error) {
 	s.turn.Lock()
