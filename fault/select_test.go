@@ -251,3 +251,25 @@ func BenchmarkSelect(b *testing.B) {
 		})
 	}
 }
+
+// One operation is what a send does: Select, then Report. All senders share one Tracker.
+func BenchmarkSelectAndReport64Senders(b *testing.B) {
+	const senders = 64
+	queues := queuesOf(4, "a", "b", "c", "d")
+	for name, tracker := range tables() {
+		b.Run(name, func(b *testing.B) {
+			next, now := NewCounter(0), start.Add(time.Second)
+			b.ReportAllocs()
+			var all sync.WaitGroup
+			for sender := range senders {
+				all.Go(func() {
+					for i := sender; i < b.N; i += senders {
+						q, _ := tracker.Select(queues, "", next, now)
+						tracker.Report(q.BrokerName, time.Millisecond, false, true, now)
+					}
+				})
+			}
+			all.Wait()
+		})
+	}
+}
