@@ -22,16 +22,20 @@ type Isolation struct {
 
 // Isolations returns an entry for each broker that was ever isolated, sorted by broker.
 func (t *Tracker) Isolations(now time.Time) (list []Isolation) {
-	table := *t.table.Load()
+	if !t.cfg.Enabled {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	var route []message.Queue
-	for _, broker := range slices.Sorted(maps.Keys(table)) {
+	for _, broker := range slices.Sorted(maps.Keys(t.table)) {
 		route = append(route, message.Queue{BrokerName: broker})
 	}
-	spared := t.beyondLimit(nil, table, route, now)
+	spared := t.beyondLimitLocked(nil, route, now)
 	for _, q := range route {
-		if w := table[q.BrokerName].isolated.Load(); w != nil {
+		if w := t.table[q.BrokerName].isolated; w != nil {
 			threshold := t.cfg.LatencyMax[t.cfg.rule(t.cfg.counted(w.latency, w.failed))]
-			avoided := now.Before(w.until) && !slices.ContainsFunc(spared, func(i isolation) bool { return i.broker == q.BrokerName })
+			avoided := now.Before(w.until) && !hasBroker(spared, q.BrokerName)
 			list = append(list, Isolation{q.BrokerName, w.latency, w.failed, threshold, w.since, w.until, avoided})
 		}
 	}

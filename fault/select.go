@@ -28,13 +28,14 @@ func (t *Tracker) Select(queues []message.Queue, lastBroker string, next *Counte
 	if !t.cfg.Enabled {
 		return next.Pick(queues, lastBroker)
 	}
-	table := *t.table.Load()
-	q, ok := t.firstChoice(queues, lastBroker, next, table, now)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	q, ok := t.firstChoiceLocked(queues, lastBroker, next, now)
 	if ok {
 		return q, true
 	}
 	q, ok = next.next(queues, func(broker string) bool {
-		return broker != lastBroker && table[broker].reachable()
+		return broker != lastBroker && t.table[broker].reachable()
 	})
 	if ok {
 		return q, true
@@ -42,19 +43,19 @@ func (t *Tracker) Select(queues []message.Queue, lastBroker string, next *Counte
 	return next.any(queues)
 }
 
-// firstChoice is step 1 of Select.
-func (t *Tracker) firstChoice(queues []message.Queue, lastBroker string, next *Counter, table map[string]*record, now time.Time) (message.Queue, bool) {
-	if from := t.calm.Load(); from == nil || !now.Before(*from) { // no broker is isolated
+// firstChoiceLocked is step 1 of Select.
+func (t *Tracker) firstChoiceLocked(queues []message.Queue, lastBroker string, next *Counter, now time.Time) (message.Queue, bool) {
+	if !now.Before(t.isolatedUntil) { // no broker is isolated
 		return next.next(queues, func(broker string) bool { return broker != lastBroker })
 	}
 	if t.cfg.MaxIsolated > 0 {
 		var room [roomFor]isolation
-		spared := t.beyondLimit(room[:0], table, queues, now)
+		spared := t.beyondLimitLocked(room[:0], queues, now)
 		return next.next(queues, func(broker string) bool {
-			return broker != lastBroker && (table[broker].available(now) || slices.ContainsFunc(spared, func(i isolation) bool { return i.broker == broker }))
+			return broker != lastBroker && (t.table[broker].available(now) || hasBroker(spared, broker))
 		})
 	}
-	return next.next(queues, func(broker string) bool { return broker != lastBroker && table[broker].available(now) })
+	return next.next(queues, func(broker string) bool { return broker != lastBroker && t.table[broker].available(now) })
 }
 
 // roomFor is the number of brokers in a route that Select handles without allocating.
@@ -66,9 +67,9 @@ type isolation struct {
 	since  time.Time
 }
 
-// beyondLimit returns the isolated brokers of queues that exceed Config.MaxIsolated, which
+// beyondLimitLocked returns the isolated brokers of queues that exceed Config.MaxIsolated, which
 // are those isolated longest. room is scratch space.
-func (t *Tracker) beyondLimit(room []isolation, table map[string]*record, queues []message.Queue, now time.Time) []isolation {
+func (t *Tracker) beyondLimitLocked(room []isolation, queues []message.Queue, now time.Time) []isolation {
 	var names [roomFor]string
 	brokers := names[:0]
 	for i := range queues {
@@ -77,10 +78,8 @@ func (t *Tracker) beyondLimit(room []isolation, table map[string]*record, queues
 			continue // routes are sorted, so the first test usually decides
 		}
 		brokers = append(brokers, b)
-		if r := table[b]; r != nil {
-			if w := r.isolated.Load(); w != nil && now.Before(w.until) {
-				room = append(room, isolation{b, w.since})
-			}
+		if r := t.table[b]; !r.available(now) {
+			room = append(room, isolation{b, r.isolated.since})
 		}
 	}
 	over := len(room) - t.cfg.limit(len(brokers))
@@ -91,4 +90,8 @@ func (t *Tracker) beyondLimit(room []isolation, table map[string]*record, queues
 		return cmp.Or(a.since.Compare(b.since), strings.Compare(a.broker, b.broker))
 	})
 	return room[:over]
+}
+
+func hasBroker(list []isolation, broker string) bool {
+	return slices.ContainsFunc(list, func(i isolation) bool { return i.broker == broker })
 }

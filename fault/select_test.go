@@ -55,7 +55,7 @@ func model(cfg Config, tracker *Tracker, brokers []string, last string, now time
 	if cfg.MaxIsolated > 0 {
 		limit := max(1, int(math.Floor(cfg.MaxIsolated*float64(len(brokers)))))
 		slices.SortFunc(isolated, func(a, b string) int {
-			return (*tracker.table.Load())[a].isolated.Load().since.Compare((*tracker.table.Load())[b].isolated.Load().since)
+			return tracker.table[a].isolated.since.Compare(tracker.table[b].isolated.since)
 		})
 		spared = isolated[:max(0, len(isolated)-limit)]
 	}

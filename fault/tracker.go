@@ -2,11 +2,9 @@ package fault
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -16,27 +14,27 @@ const detectInterval = 2 * time.Second
 
 // Tracker is a producer's latency fault table. For each broker it records the latency of
 // the last attempt, the end of its isolation, and whether it is reachable. The caller
-// supplies the current time. It is safe for concurrent use, and no method blocks. Java:
+// supplies the current time. It is safe for concurrent use. Java:
 // LatencyFaultToleranceImpl with MQFaultStrategy.
 type Tracker struct {
-	cfg   Config
-	table atomic.Pointer[map[string]*record] // copied on write
-	calm  atomic.Pointer[time.Time]          // end of the last isolation; nil if there was none
-	turn  atomic.Uint32                      // round-robin position of PickAtLeastOne
+	cfg Config
 
-	mu sync.Mutex // serialises changes of table, and guards record.check; a leaf
+	// mu guards what follows, including the records. No method takes it without cfg.Enabled.
+	mu            sync.Mutex
+	table         map[string]*record // by broker
+	isolatedUntil time.Time          // no broker is isolated from then on
+	turn          uint32             // round-robin position of PickAtLeastOne
 }
 
 // record is the state of one broker.
 type record struct {
-	broker      string
-	latency     atomic.Int64
-	unreachable atomic.Bool
-	isolated    atomic.Pointer[window] // nil = never
-	check       time.Time              // time of the next probe; guarded by Tracker.mu
+	latency     time.Duration
+	unreachable bool
+	isolated    *window // nil = never
+	nextProbe   time.Time
 }
 
-// window is one isolation. It is immutable.
+// window is one isolation.
 type window struct {
 	since, until time.Time
 	latency      time.Duration // of the attempt that set it
@@ -54,9 +52,7 @@ type Item struct {
 // NewTracker returns a Tracker with an empty table and a copy of cfg. If cfg fails
 // [Config.Validate], the Tracker uses its valid parts.
 func NewTracker(cfg Config) *Tracker {
-	t := &Tracker{cfg: cfg.withDefaults()}
-	t.table.Store(new(map[string]*record))
-	return t
+	return &Tracker{cfg: cfg.withDefaults(), table: make(map[string]*record)}
 }
 
 // Report records the outcome of a send attempt to broker: its latency, and whether the
@@ -74,101 +70,87 @@ func (t *Tracker) Observe(broker string, latency time.Duration, isolate, reachab
 	if !t.cfg.Enabled {
 		return time.Time{}, false
 	}
-	r := t.record(broker)
-	r.latency.Store(int64(latency))
-	if r.unreachable.Load() == reachable { // most reports change nothing
-		r.unreachable.Store(!reachable)
-	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.recordLocked(broker)
+	r.latency = latency
+	r.unreachable = !reachable
+
 	d := t.cfg.isolation(t.cfg.counted(latency, isolate))
 	if d == 0 {
 		return time.Time{}, false
 	}
 	until = now.Add(d)
-	t.busyUntil(until)
-	w := &window{now, until, latency, isolate}
-	for {
-		old := r.isolated.Load()
-		if old != nil && !until.After(old.until) {
-			return time.Time{}, false
-		}
-		if r.isolated.CompareAndSwap(old, w) {
-			return until, old == nil || !now.Before(old.until)
-		}
+	if r.isolated != nil && !until.After(r.isolated.until) { // an isolation is never shortened
+		return time.Time{}, false
 	}
+	began = r.available(now)
+	r.isolated = &window{now, until, latency, isolate}
+	if until.After(t.isolatedUntil) {
+		t.isolatedUntil = until
+	}
+	return until, began
 }
 
-// busyUntil records that some broker is isolated until the given time.
-func (t *Tracker) busyUntil(until time.Time) {
-	for {
-		old := t.calm.Load()
-		if old != nil && !until.After(*old) || t.calm.CompareAndSwap(old, &until) {
-			return
-		}
+// recordLocked returns the broker's row, and creates it if necessary.
+func (t *Tracker) recordLocked(broker string) *record {
+	r := t.table[broker]
+	if r == nil {
+		r = new(record)
+		t.table[broker] = r
 	}
-}
-
-// record returns the broker's row, and creates it if necessary.
-func (t *Tracker) record(broker string) *record {
-	if r := (*t.table.Load())[broker]; r != nil {
-		return r
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	table := *t.table.Load()
-	if r := table[broker]; r != nil {
-		return r
-	}
-	next := make(map[string]*record, len(table)+1)
-	maps.Copy(next, table)
-	r := &record{broker: broker}
-	next[broker] = r
-	t.table.Store(&next)
 	return r
 }
 
 // SetReachable records whether broker is reachable, without changing its isolation. It does
 // nothing without [Config.Enabled].
 func (t *Tracker) SetReachable(broker string, reachable bool) {
-	if t.cfg.Enabled {
-		t.record(broker).unreachable.Store(!reachable)
+	if !t.cfg.Enabled {
+		return
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.recordLocked(broker).unreachable = !reachable
 }
 
 // Remove deletes the row of broker, which then counts as available and reachable.
 func (t *Tracker) Remove(broker string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	table := *t.table.Load()
-	if table[broker] == nil {
+	if !t.cfg.Enabled {
 		return
 	}
-	next := maps.Clone(table)
-	delete(next, broker)
-	t.table.Store(&next)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.table, broker)
 }
 
 // Available reports whether broker is not isolated at now. It ignores [Config.MaxIsolated],
 // which applies to a route.
 func (t *Tracker) Available(broker string, now time.Time) bool {
-	return (*t.table.Load())[broker].available(now)
+	if !t.cfg.Enabled {
+		return true
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.table[broker].available(now)
 }
 
 // Reachable reports whether broker was reachable at the last report. It is true for an
 // unknown broker.
 func (t *Tracker) Reachable(broker string) bool {
-	return (*t.table.Load())[broker].reachable()
+	if !t.cfg.Enabled {
+		return true
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.table[broker].reachable()
 }
 
 // A nil record is an unknown broker, which is available and reachable.
 func (r *record) available(now time.Time) bool {
-	if r == nil {
-		return true
-	}
-	w := r.isolated.Load()
-	return w == nil || !now.Before(w.until)
+	return r == nil || r.isolated == nil || !now.Before(r.isolated.until)
 }
 
-func (r *record) reachable() bool { return r == nil || !r.unreachable.Load() }
+func (r *record) reachable() bool { return r == nil || !r.unreachable }
 
 // PickAtLeastOne returns a reachable broker from the table, even if it is isolated, or
 // false if there is none. Successive calls cycle through all of them: available brokers
@@ -181,7 +163,11 @@ func (t *Tracker) PickAtLeastOne(now time.Time) (string, bool) {
 		return "", false
 	}
 	slices.SortStableFunc(items, func(a, b Item) int { return a.compare(b, now) })
-	return items[int(t.turn.Add(1)-1)%len(items)].Broker, true
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	picked := items[t.turn%uint32(len(items))]
+	t.turn++
+	return picked.Broker, true
 }
 
 // compare orders items from best to worst at now: available ones first, then by latency,
@@ -198,11 +184,15 @@ func (i Item) compare(o Item, now time.Time) int {
 
 // Items returns a copy of the table, sorted by broker.
 func (t *Tracker) Items() []Item {
-	table := *t.table.Load()
-	items := make([]Item, 0, len(table))
-	for _, r := range table {
-		item := Item{Broker: r.broker, Latency: time.Duration(r.latency.Load()), Reachable: r.reachable()}
-		if w := r.isolated.Load(); w != nil {
+	if !t.cfg.Enabled {
+		return []Item{}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	items := make([]Item, 0, len(t.table))
+	for broker, r := range t.table {
+		item := Item{Broker: broker, Latency: r.latency, Reachable: r.reachable()}
+		if w := r.isolated; w != nil {
 			item.AvailableFrom = w.until
 		}
 		items = append(items, item)
@@ -216,13 +206,16 @@ func (t *Tracker) Items() []Item {
 // [Tracker.SetReachable], or calls [Tracker.Remove] if the broker no longer exists. Java:
 // LatencyFaultToleranceImpl.detectByOneRound.
 func (t *Tracker) Due(now time.Time) []string {
+	if !t.cfg.Enabled {
+		return nil
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var due []string
-	for _, r := range *t.table.Load() {
-		if !now.Before(r.check) {
-			r.check = now.Add(detectInterval)
-			due = append(due, r.broker)
+	for broker, r := range t.table {
+		if !now.Before(r.nextProbe) {
+			r.nextProbe = now.Add(detectInterval)
+			due = append(due, broker)
 		}
 	}
 	slices.Sort(due)
