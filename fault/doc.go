@@ -15,4 +15,12 @@
 // a Tracker built in; see ProducerConfig.Fault.
 //
 // The package uses no clock, network or goroutines.
+//
+// # Reading order
+//
+//  1. counter.go: plain round-robin, which is all that runs while the Tracker is off.
+//  2. config.go: the isolation time for each latency, and the presets.
+//  3. tracker.go: [Tracker.Observe] records an attempt and isolates the broker.
+//  4. select.go: [Tracker.Select] skips the isolated brokers.
+//  5. isolations.go: explains the isolations, for a status report.
 package fault

@@ -8,7 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// A slow broker gets no messages for a while, and then its share again.
+// A slow broker gets no messages for a while, and is then selected again.
 func ExampleTracker() {
 	queues := []message.Queue{
 		{Topic: "orders", BrokerName: "broker-a"},

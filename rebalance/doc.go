@@ -31,6 +31,14 @@
 // The package uses no clock or network. Its only state is the ring cache of ConsistentHash,
 // which affects no result.
 //
+// # Reading order
+//
+//  1. strategy.go: the [Strategy] interface, and [Diff].
+//  2. averagely.go, circle.go: assignment by a member's index.
+//  3. consistent_hash.go, sticky.go: assignment by hashing, so that few queues move.
+//  4. machine_room.go, machine_room_nearby.go, by_config.go: assignment by location or by a list.
+//  5. verify.go: the check that each queue has exactly one owner.
+//
 // # Mixing clients in a group
 //
 // Assignments match those of RocketMQ's Java client, including their order. The official Go
