@@ -227,3 +227,11 @@ func InZone(r protocol.TopicRoute, zone string) protocol.TopicRoute {
 	r.Queues = slices.DeleteFunc(r.Queues, func(q protocol.QueueData) bool { return elsewhere[q.BrokerName] })
 	return r
 }
+
+// topicsOfLocked lists the topics with queues on a broker group, sorted.
+func (t *Table) topicsOfLocked(brokerName string) []string {
+	return t.selectLocked(func(shares map[string]topicQueues) bool {
+		_, ok := shares[brokerName]
+		return ok
+	})
+}
