@@ -67,7 +67,7 @@ func (t *Table) checkLimitsLocked(at brokerKey, r *protocol.RegisterBrokerReques
 		}
 	}
 	if r.BrokerID == protocol.MasterID && t.shares+fresh > t.limits.shares {
-		return refuse("the topics of all brokers are %d, %d more would be more than the %d that are allowed", t.shares, fresh, t.limits.shares)
+		return refuse("the broker groups have %d topics in total, and %d more would exceed the limit of %d", t.shares, fresh, t.limits.shares)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func TestRegistrationsHaveSizeLimits(t *testing.T) {
 	assert.Empty(t, try(table, registration(as("b0", 2, at(5)), with())), "one that is there goes on")
 	many := with(topic("orders", 1), topic("TBW102", 1), topic("1", 1), topic("2", 1), topic("3", 1), topic("4", 1))
 	assert.Empty(t, try(table, registration(as("b0", 0, at(0)), many)), "10 of all brokers")
-	assert.Contains(t, try(table, registration(as("b1", 0, at(1)), many)), "the topics of all brokers are 10, 4 more would be more than the 10 that are allowed")
+	assert.Contains(t, try(table, registration(as("b1", 0, at(1)), many)), "the broker groups have 10 topics in total, and 4 more would exceed the limit of 10")
 	assert.Equal(t, Change{}, table.RegisterTopic("5", []protocol.QueueData{{BrokerName: "b0"}}))
 	assert.True(t, table.DeleteTopic("4", ""))
 	assert.Equal(t, Change{Topics: []string{"5"}}, table.RegisterTopic("5", []protocol.QueueData{{BrokerName: "b0"}}))

@@ -300,7 +300,7 @@ func TestOlderStateDoesNotTakeABrokerIDOver(t *testing.T) {
 	before, _ := table.Route("orders")
 	resp, c, err := table.Register(t0, 2, registration(as("broker-a", 0, "127.1.0.7:10911"), state(4), with(topic("x", 1), topic("y", 1))))
 	assert.Equal(t, protocol.Errorf(protocol.ServiceNotAvailable,
-		"register broker failed: id 0 of broker-a is that of 127.1.0.1:10911, whose state is 5, and later than that of 127.1.0.7:10911, which is 4: it has taken over"), err)
+		"register broker failed: id 0 of broker-a belongs to 127.1.0.1:10911 with state version 5, which has replaced 127.1.0.7:10911 with state version 4"), err)
 	assert.Nil(t, resp)
 	assert.Equal(t, Change{}, c)
 	after, _ := table.Route("orders")
