@@ -144,7 +144,11 @@ func (s *Server) stateOf(l brokerlist.List, name string, edit func(*brokerlist.S
 		edit(&state)
 	}
 	if addr := s.table.Members(name)[protocol.MasterID]; addr != "" {
-		state.Addr, state.Removed, state.Topics, state.Left, state.Compacted = addr, false, nil, 0, s.table.Compacted(name)
+		state.Addr = addr
+		state.Removed = false
+		state.Topics = nil
+		state.Left = 0
+		state.Compacted = s.table.Compacted(name)
 		state.HadSlave = state.HadSlave || len(s.table.Members(name)) > 1
 		state.Embedded = s.cfg.Embedded != nil && s.cfg.Embedded(name)
 		state.Unconfigured = false
@@ -230,7 +234,9 @@ func (s *Server) mergeBrokerList(_ context.Context, _ *node.Session, q *protocol
 func (s *Server) stopped(routed []protocol.BrokerData) (groups []protocol.BrokerData) {
 	for name, e := range s.list.current.Load().List {
 		i := slices.IndexFunc(routed, func(b protocol.BrokerData) bool { return b.BrokerName == name })
-		if brokerlist.IsGroup(name) && !e.Removed && (i < 0 || routed[i].Addrs[protocol.MasterID] == "" || len(e.Changes) > 0 || e.Restoring) {
+		noMaster := i < 0 || routed[i].Addrs[protocol.MasterID] == ""
+		catchingUp := len(e.Changes) > 0 || e.Restoring
+		if brokerlist.IsGroup(name) && !e.Removed && (noMaster || catchingUp) {
 			group := protocol.BrokerData{Cluster: e.Cluster, BrokerName: name, Addrs: map[int64]string{}}
 			if !e.Unconfigured {
 				group.Addrs[protocol.MasterID] = e.Addr
@@ -255,7 +261,9 @@ func (s *Server) absent(topic string, possibly bool) map[string]int {
 			continue
 		}
 		onAll := slices.Contains([]string{name, e.Cluster, message.ReplyTopic(e.Cluster), message.TraceTopic}, topic)
-		if onAll || e.Compacted[topic] > 0 || possibly && e.Topics == nil || e.Has(topic) && (possibly || time.Since(time.UnixMilli(e.Left)) < consumersWait) {
+		mayHave := possibly && e.MayHave(topic)
+		recentlyHad := time.Since(time.UnixMilli(e.Left)) < consumersWait && e.Has(topic)
+		if onAll || e.Compacted[topic] > 0 || mayHave || recentlyHad {
 			found[name] = e.Compacted[topic]
 		}
 	}

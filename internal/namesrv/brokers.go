@@ -103,7 +103,9 @@ func (s *Server) getClusterInfo(_ context.Context, _ *node.Session, _ *protocol.
 	return &protocol.GetClusterInfoResponse{Brokers: routed, Stopped: s.stopped(routed)}, nil
 }
 
-func (s *Server) getBrokerMemberGroup(_ context.Context, _ *node.Session, q *protocol.GetBrokerMemberGroupRequest) (*protocol.GetBrokerMemberGroupResponse, error) {
+func (s *Server) getBrokerMemberGroup(
+	_ context.Context, _ *node.Session, q *protocol.GetBrokerMemberGroupRequest,
+) (*protocol.GetBrokerMemberGroupResponse, error) {
 	return &protocol.GetBrokerMemberGroupResponse{Cluster: q.Cluster, BrokerName: q.BrokerName, Addrs: s.table.Members(q.BrokerName)}, nil
 }
 

@@ -83,6 +83,6 @@ func (s *Server) sendMinID(ctx context.Context, m *routetable.MinID) {
 		return err
 	})
 	if err != nil {
-		s.cfg.Log.Debug("notice of the smallest broker ID failed", "broker", m.BrokerName, "id", m.ID, "err", err)
+		s.cfg.Log.Debug("cannot notify a broker of the lowest broker ID", "broker", m.BrokerName, "id", m.ID, "err", err)
 	}
 }

@@ -65,7 +65,9 @@ func (s *Server) handleSettings() {
 // updateNameServerConfig changes settings of this name server only.
 //
 // Differs: RocketMQ accepts any key, also one without effect, and rewrites its file.
-func (s *Server) updateNameServerConfig(ctx context.Context, session *node.Session, q *protocol.UpdateNameServerConfigRequest) (*protocol.UpdateNameServerConfigResponse, error) {
+func (s *Server) updateNameServerConfig(
+	ctx context.Context, session *node.Session, q *protocol.UpdateNameServerConfigRequest,
+) (*protocol.UpdateNameServerConfigResponse, error) {
 	changed, err := s.settings.table.Update(ctx, q.Settings)
 	if err != nil {
 		s.cfg.Log.Warn("remote change of settings refused", "by", session.Remote)
@@ -75,6 +77,8 @@ func (s *Server) updateNameServerConfig(ctx context.Context, session *node.Sessi
 	return &protocol.UpdateNameServerConfigResponse{}, nil
 }
 
-func (s *Server) getNameServerConfig(_ context.Context, _ *node.Session, _ *protocol.GetNameServerConfigRequest) (*protocol.GetNameServerConfigResponse, error) {
+func (s *Server) getNameServerConfig(
+	_ context.Context, _ *node.Session, _ *protocol.GetNameServerConfigRequest,
+) (*protocol.GetNameServerConfigResponse, error) {
 	return &protocol.GetNameServerConfigResponse{Settings: s.settings.table.Values()}, nil
 }
