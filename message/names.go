@@ -134,8 +134,9 @@ func IsSystemTopic(name, cluster, broker string) bool {
 	case cluster, broker:
 		return true
 	}
-	return IsNotSendable(name) || strings.HasPrefix(name, SystemTopicPrefix) ||
-		cluster != "" && strings.HasSuffix(name, replyTopicSuffix) && name[:len(name)-len(replyTopicSuffix)] == cluster
+	owner, isReply := strings.CutSuffix(name, replyTopicSuffix)
+	isClusterReply := isReply && cluster != "" && owner == cluster
+	return IsNotSendable(name) || strings.HasPrefix(name, SystemTopicPrefix) || isClusterReply
 }
 
 // IsNotSendable reports whether clients are forbidden to send to the topic.

@@ -31,70 +31,84 @@ const maxProblems = 5
 // Differs: Java also rejects values of only spaces. It allows the control characters,
 // which corrupt the property.
 func (m *Message) Validate() error {
-	var problems []string
-	count := 0
-	add := func(format string, args ...any) {
-		count++
-		if count <= 256 { // only a few are shown, and a message may have any number
-			problems = append(problems, fmt.Sprintf(format, args...))
-		}
+	var v violations
+	size := m.fieldsSize() + uniqKeyRoom + m.checkProperties(&v)
+	m.checkKeysAndTag(&v)
+	m.checkQueueSelection(&v)
+	m.checkDelay(&v)
+	if size > MaxPropertiesLength {
+		v.addf("properties, keys and tag take %d bytes when encoded, maximum %d; move content to the body", size, MaxPropertiesLength)
 	}
+	if v.count == 0 {
+		return nil
+	}
+	return v.err()
+}
 
-	size := m.fieldsSize() + uniqKeyRoom
+// checkProperties also returns the encoded size of the user properties.
+func (m *Message) checkProperties(v *violations) (size int) {
 	for name, value := range m.Properties {
 		size += propertySize(name, value)
 		if name == "" {
-			add("a property has an empty name; give it one")
+			v.addf("a property has an empty name; give it one")
 			continue
 		}
 		if IsReserved(name) {
-			add("property %.150q is reserved; %s", name, reservedRemedy(name))
+			v.addf("property %.150q is reserved; %s", name, reservedRemedy(name))
 			continue
 		}
 		if value == "" {
-			add("property %.150q is empty; leave it out", name)
+			v.addf("property %.150q is empty; leave it out", name)
 		}
 		if why := unfit(name); why != "" {
-			add("the name of property %.150q %s", name, why)
+			v.addf("the name of property %.150q %s", name, why)
 		}
 		if why := unfit(value); why != "" {
-			add("the value of property %.150q %s", name, why)
+			v.addf("the value of property %.150q %s", name, why)
 		}
 	}
+	return size
+}
+
+func (m *Message) checkKeysAndTag(v *violations) {
 	for i, key := range m.Keys {
 		if key == "" {
-			add("key %d is empty; leave it out", i)
+			v.addf("key %d is empty; leave it out", i)
 		} else if strings.IndexByte(key, ' ') >= 0 {
-			add("key %d, %.150q, contains a space, which separates keys; make it two keys or use another character", i, key)
+			v.addf("key %d, %.150q, contains a space, which separates keys; make it two keys or use another character", i, key)
 		} else if why := unfit(key); why != "" {
-			add("key %d, %.150q, %s", i, key, why)
+			v.addf("key %d, %.150q, %s", i, key, why)
 		}
 	}
 	if why := unfit(m.Tag); why != "" {
-		add("tag %.150q %s", m.Tag, why)
+		v.addf("tag %.150q %s", m.Tag, why)
 	}
 	if why := unfit(m.ShardingKey); why != "" {
-		add("sharding key %.150q %s", m.ShardingKey, why)
+		v.addf("sharding key %.150q %s", m.ShardingKey, why)
 	}
+}
 
+func (m *Message) checkQueueSelection(v *violations) {
 	if m.LiteTopic != "" {
 		if err := lite.CheckName(m.LiteTopic); err != nil {
-			add("%v", err)
+			v.addf("%v", err)
 		}
 		if m.ShardingKey != "" && m.ShardingKey != m.LiteTopic {
-			add("LiteTopic and ShardingKey differ, and each selects the queue; set one")
+			v.addf("LiteTopic and ShardingKey differ, and each selects the queue; set one")
 		}
 	}
 	if m.Priority < 0 {
-		add("the priority is %d; the lowest is 0", m.Priority)
+		v.addf("the priority is %d; the lowest is 0", m.Priority)
 	}
 	if m.Priority > 0 && m.selectsQueue() {
-		add("a priority selects the queue, and so does a sharding key, a lite topic or the property %s; set one", propPriority)
+		v.addf("a priority selects the queue, and so does a sharding key, a lite topic or the property %s; set one", propPriority)
 	}
 	if problem := lightQueuesProblem(m.Topic, m.LightQueues); problem != "" {
-		add("%s", problem)
+		v.addf("%s", problem)
 	}
+}
 
+func (m *Message) checkDelay(v *violations) {
 	kinds := 0
 	if m.DelayLevel != 0 {
 		kinds++
@@ -106,26 +120,35 @@ func (m *Message) Validate() error {
 		kinds++
 	}
 	if kinds > 1 {
-		add("more than one of DelayLevel, Delay and DeliverAt is set; set one")
+		v.addf("more than one of DelayLevel, Delay and DeliverAt is set; set one")
 	}
 	if m.DelayLevel < 0 {
-		add("DelayLevel is %d; levels start at 1, 0 means no delay", m.DelayLevel)
+		v.addf("DelayLevel is %d; levels start at 1, 0 means no delay", m.DelayLevel)
 	}
 	if m.Delay < 0 {
-		add("Delay is %v; it must not be negative, 0 means no delay", m.Delay)
+		v.addf("Delay is %v; it must not be negative, 0 means no delay", m.Delay)
 	}
+}
 
-	if size > MaxPropertiesLength {
-		add("properties, keys and tag take %d bytes when encoded, maximum %d; move content to the body", size, MaxPropertiesLength)
+// violations collects what Validate finds.
+type violations struct {
+	texts []string
+	count int
+}
+
+func (v *violations) addf(format string, args ...any) {
+	v.count++
+	if v.count <= 256 { // only a few are shown, and a message may have any number
+		v.texts = append(v.texts, fmt.Sprintf(format, args...))
 	}
-	if problems == nil {
-		return nil
+}
+
+func (v *violations) err() error {
+	slices.Sort(v.texts) // the order of the map does not show
+	if more := v.count - maxProblems; more > 0 {
+		v.texts = append(v.texts[:maxProblems], fmt.Sprintf("and %d more", more))
 	}
-	slices.Sort(problems) // the order of the map does not show
-	if more := count - maxProblems; more > 0 {
-		problems = append(problems[:maxProblems], fmt.Sprintf("and %d more", more))
-	}
-	return fmt.Errorf("%w: %s", ErrIllegalMessage, strings.Join(problems, "; "))
+	return fmt.Errorf("%w: %s", ErrIllegalMessage, strings.Join(v.texts, "; "))
 }
 
 // propPriority makes the broker select the queue. RocketMQ's clients set it.
