@@ -8,6 +8,46 @@ import (
 	"time"
 )
 
+// Controller elects the master of one group. It is a state machine without goroutines or
+// clocks. The caller serializes the calls. No method blocks.
+//
+// It maintains three invariants:
+//
+//   - No two masters have the same epoch. Each election raises Epoch, which is stored
+//     before it is announced.
+//   - An elected replica has every acknowledged append (rules 2 and 3). Only replicas in
+//     Set are elected. A candidate first promises the new epoch, and then sends no more
+//     acknowledgements to the old master. That master still requires them, because it
+//     cannot change Set once Epoch is above its own. So it cannot acknowledge an append
+//     that the candidate lacks. Set becomes the candidate alone only when the candidate
+//     confirms.
+//   - Leases do not overlap (rule 5). A master counts its lease from before it sends a
+//     renewal. The controller counts from when the renewal arrives, and adds Drift.
+type Controller struct {
+	guards
+	cfg   ControllerConfig
+	state ControllerState
+
+	// leaseFrom is when Master's last renewal arrived. It starts as the controller's start
+	// time, because an earlier incarnation may have granted a lease just before.
+	leaseFrom time.Time
+	leaseOver bool // Master has given up its lease
+	serving   bool // Master's current incarnation is the one that has served
+	left      bool // Master is alive and gave up a valid lease, so its broker metadata is final
+
+	heard    map[int64]time.Time // last message from each replica's current incarnation
+	promised map[int64]Message   // promises for Epoch
+	since    time.Time           // start of the phase
+	asked    time.Time           // when promises were last requested, or Pending notified
+	wanted   int64               // replica that an operator requested for Epoch
+	unclean  bool                // the request allows an unclean election
+	failed   map[int64]bool      // resigned or failed promotion, and has not restarted, rejoined or served since
+	begun    time.Time
+	lost     int64             // highest epoch above Epoch that a replica reported, or 0
+	behind   bool              // lost is set because First lacks records at the first election
+	roll     map[int64]Message // registrations collected by the roll call
+}
+
 // ErrBadState reports that the stored state of a controller or replica is invalid.
 var ErrBadState = errors.New("invalid controller or replica state")
 
@@ -102,46 +142,6 @@ type Output struct {
 	// being durable.
 	State *ControllerState
 	Send  []Message
-}
-
-// Controller elects the master of one group. It is a state machine without goroutines or
-// clocks. The caller serializes the calls. No method blocks.
-//
-// It maintains three invariants:
-//
-//   - No two masters have the same epoch. Each election raises Epoch, which is stored
-//     before it is announced.
-//   - An elected replica has every acknowledged append (rules 2 and 3). Only replicas in
-//     Set are elected. A candidate first promises the new epoch, and then sends no more
-//     acknowledgements to the old master. That master still requires them, because it
-//     cannot change Set once Epoch is above its own. So it cannot acknowledge an append
-//     that the candidate lacks. Set becomes the candidate alone only when the candidate
-//     confirms.
-//   - Leases do not overlap (rule 5). A master counts its lease from before it sends a
-//     renewal. The controller counts from when the renewal arrives, and adds Drift.
-type Controller struct {
-	guards
-	cfg   ControllerConfig
-	state ControllerState
-
-	// leaseFrom is when Master's last renewal arrived. It starts as the controller's start
-	// time, because an earlier incarnation may have granted a lease just before.
-	leaseFrom time.Time
-	leaseOver bool // Master has given up its lease
-	serving   bool // Master's current incarnation is the one that has served
-	left      bool // Master is alive and gave up a valid lease, so its broker metadata is final
-
-	heard    map[int64]time.Time // last message from each replica's current incarnation
-	promised map[int64]Message   // promises for Epoch
-	since    time.Time           // start of the phase
-	asked    time.Time           // when promises were last requested, or Pending notified
-	wanted   int64               // replica that an operator requested for Epoch
-	unclean  bool                // the request allows an unclean election
-	failed   map[int64]bool      // resigned or failed promotion, and has not restarted, rejoined or served since
-	begun    time.Time
-	lost     int64             // highest epoch above Epoch that a replica reported, or 0
-	behind   bool              // lost is set because First lacks records at the first election
-	roll     map[int64]Message // registrations collected by the roll call
 }
 
 // NewController returns a new incarnation of a controller. state is its stored state, or

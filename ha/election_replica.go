@@ -6,6 +6,39 @@ import (
 	"time"
 )
 
+// Replica tracks one replica's role in its group. It is a state machine without goroutines
+// or clocks. The caller serializes the calls. No method blocks.
+//
+//	        promise              elected             confirmed
+//	any  ------------>  none  ------------> promoting ---------> master
+//	                     |  a master of an epoch not below Seen
+//	                     +------------> slave
+//
+// After a replica promises an epoch, neither this incarnation nor a later one acknowledges
+// or serves under a lower epoch. The promise also reports the log as it is at that point.
+// Both depend on this order (rule 3): store Seen, stop all activity, read the end of the
+// log, send the promise.
+type Replica struct {
+	guards
+	cfg   ReplicaConfig
+	state ReplicaState
+	begun time.Time
+
+	registered            bool
+	controllerIncarnation int64 // of the controller that last requested a registration
+	role                  Role
+	epoch                 int64  // of the role; for RoleNone, of the last promise
+	master                int64  // the master that a slave follows
+	addr                  string // that master's address
+	reported              bool   // as RoleNone, it has reported its log for epoch
+	resigned              int64  // the last epoch that it resigned from
+	step                  Do     // current promotion step; DoServe while the confirmation is in flight
+	former                string // the old master's address, in a planned handover
+	lease                 time.Time
+	last                  Message // the last log report, for registrations
+	sent                  time.Time
+}
+
 // ReplicaConfig configures a [Replica].
 type ReplicaConfig struct {
 	ID   int64
@@ -153,39 +186,6 @@ type Ready struct {
 	State *ReplicaState
 	Do    []Action
 	Send  []Message
-}
-
-// Replica tracks one replica's role in its group. It is a state machine without goroutines
-// or clocks. The caller serializes the calls. No method blocks.
-//
-//	        promise              elected             confirmed
-//	any  ------------>  none  ------------> promoting ---------> master
-//	                     |  a master of an epoch not below Seen
-//	                     +------------> slave
-//
-// After a replica promises an epoch, neither this incarnation nor a later one acknowledges
-// or serves under a lower epoch. The promise also reports the log as it is at that point.
-// Both depend on this order (rule 3): store Seen, stop all activity, read the end of the
-// log, send the promise.
-type Replica struct {
-	guards
-	cfg   ReplicaConfig
-	state ReplicaState
-	begun time.Time
-
-	registered            bool
-	controllerIncarnation int64 // of the controller that last requested a registration
-	role                  Role
-	epoch                 int64  // of the role; for RoleNone, of the last promise
-	master                int64  // the master that a slave follows
-	addr                  string // that master's address
-	reported              bool   // as RoleNone, it has reported its log for epoch
-	resigned              int64  // the last epoch that it resigned from
-	step                  Do     // current promotion step; DoServe while the confirmation is in flight
-	former                string // the old master's address, in a planned handover
-	lease                 time.Time
-	last                  Message // the last log report, for registrations
-	sent                  time.Time
 }
 
 // NewReplica returns a new incarnation of a replica. state comes from [NextLife], and

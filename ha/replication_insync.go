@@ -8,6 +8,43 @@ import (
 	"time"
 )
 
+// InSync is a master's view of its slaves' progress during one epoch. It decides when an
+// append may be acknowledged, and which replicas belong in the in-sync set. It is a state
+// machine without goroutines or clocks. The caller reports each event to it under one
+// mutex. No method blocks.
+//
+//	required  = the stored set + the requested set + a joining replica
+//	confirmed = the position that all required replicas have; it never decreases
+//
+// Every replica that can be elected must have every acknowledged append. The controller
+// elects from the stored set, so the required set must always contain the stored set (rule
+// 1). This holds although the controller's responses may be delayed, duplicated or lost:
+//
+//   - The stored set grows only at the request of InSync.
+//   - A requested set is required from before the request is sent until InSync sees a
+//     higher version. That proves that the request was applied or never will be. A refusal
+//     proves nothing, because a duplicate may still be in flight.
+//   - A joining replica becomes required first, so all later appends wait for it. InSync
+//     requests its addition once it also has all earlier acknowledged appends.
+type InSync struct {
+	guards
+	cfg InSyncConfig
+
+	set      []Member // as stored, sorted by id
+	setEpoch int64
+	asked    *Change // sent or about to be sent, with unknown outcome
+	refused  bool    // the controller has refused asked
+	joining  *join
+	required []int64 // union of set, asked and joining, sorted
+
+	end       int64 // last position of the log
+	own       int64 // position up to which the master's own copy is durable enough
+	confirmed int64
+	slaves    []*slave  // sorted by id
+	looked    time.Time // time of the last review
+	conns     ConnID
+}
+
 // ErrImpossibleAck reports that a slave has acknowledged, or claims to have, records that
 // it cannot have. The caller must close its connection.
 var ErrImpossibleAck = errors.New("impossible acknowledgement")
@@ -120,43 +157,6 @@ type Change struct {
 
 // ConnID identifies one connection from a slave. It is unique within an [InSync].
 type ConnID int64
-
-// InSync is a master's view of its slaves' progress during one epoch. It decides when an
-// append may be acknowledged, and which replicas belong in the in-sync set. It is a state
-// machine without goroutines or clocks. The caller reports each event to it under one
-// mutex. No method blocks.
-//
-//	required  = the stored set + the requested set + a joining replica
-//	confirmed = the position that all required replicas have; it never decreases
-//
-// Every replica that can be elected must have every acknowledged append. The controller
-// elects from the stored set, so the required set must always contain the stored set (rule
-// 1). This holds although the controller's responses may be delayed, duplicated or lost:
-//
-//   - The stored set grows only at the request of InSync.
-//   - A requested set is required from before the request is sent until InSync sees a
-//     higher version. That proves that the request was applied or never will be. A refusal
-//     proves nothing, because a duplicate may still be in flight.
-//   - A joining replica becomes required first, so all later appends wait for it. InSync
-//     requests its addition once it also has all earlier acknowledged appends.
-type InSync struct {
-	guards
-	cfg InSyncConfig
-
-	set      []Member // as stored, sorted by id
-	setEpoch int64
-	asked    *Change // sent or about to be sent, with unknown outcome
-	refused  bool    // the controller has refused asked
-	joining  *join
-	required []int64 // union of set, asked and joining, sorted
-
-	end       int64 // last position of the log
-	own       int64 // position up to which the master's own copy is durable enough
-	confirmed int64
-	slaves    []*slave  // sorted by id
-	looked    time.Time // time of the last review
-	conns     ConnID
-}
 
 // join is a slave that is already required, but whose addition is not yet requested.
 type join struct {

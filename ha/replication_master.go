@@ -13,90 +13,6 @@ import (
 	"time"
 )
 
-const (
-	// DefaultHeartbeat is the longest time that a side goes without writing. Java:
-	// haSendHeartbeatInterval.
-	DefaultHeartbeat = 5 * time.Second
-	// DefaultHousekeeping is the timeout after which a connection to an unresponsive peer
-	// is closed. Java: haHousekeepingInterval.
-	DefaultHousekeeping = 20 * time.Second
-	// DefaultTransferBytes is the target size of a batch. Java: haTransferBatchSize.
-	DefaultTransferBytes = 32 << 10
-	// DefaultMaxFrameBytes limits the size of a frame, and therefore of a record.
-	DefaultMaxFrameBytes = 64 << 20
-	// DefaultConfirmDelay is how long a master waits for new records before it sends the
-	// confirmed position in a frame of its own.
-	DefaultConfirmDelay = 10 * time.Millisecond
-
-	// maxConns limits a server's connections. It reads from them before it has identified the peer.
-	maxConns = 256
-
-	// unwatched is how long Wait ignores the cancellation of a lazyContext. Most waits are
-	// shorter, and Done of a request's context costs more than the rest of a send.
-	unwatched = 5 * time.Millisecond
-)
-
-// SlavesConfig configures [Slaves]. Zero durations and sizes select the defaults.
-type SlavesConfig struct {
-	Cluster, Group string // must match the slaves'; up to 255 bytes each
-	// InSync gives the master's id and epoch, and the initial in-sync set. Its End is the
-	// current end of the log. Report all later writes to [Slaves.Written].
-	InSync InSyncConfig
-	Log    MasterLog
-	// SyncFlush makes the master's own copy of a record count only after [Slaves.Durable].
-	// Otherwise it counts after [Slaves.Written].
-	SyncFlush bool
-
-	Heartbeat     time.Duration // DefaultHeartbeat; Java: haSendHeartbeatInterval
-	Housekeeping  time.Duration // DefaultHousekeeping; Java: haHousekeepingInterval
-	ConfirmDelay  time.Duration // DefaultConfirmDelay
-	TransferBytes int           // DefaultTransferBytes; Java: haTransferBatchSize
-	MaxFrameBytes int           // DefaultMaxFrameBytes
-
-	// OnEvent, if not nil, is called for each event, from the connection's goroutine with
-	// no lock held. It delays only that connection. It must not wait for Serve to return.
-	OnEvent func(Event)
-	// OnConfirmed, if not nil, is called as the confirmed position grows. It may skip
-	// values, but always gets the latest. One goroutine calls it, and it may block.
-	OnConfirmed func(position int64)
-	// OnAck, if not nil, is called after each valid acknowledgement, from the connection's
-	// goroutine. It must not block.
-	OnAck func()
-	// OnAsk, if not nil, is called once for each new request to change the in-sync set; see
-	// [Slaves.Asked]. One goroutine calls it, and it must not block for long.
-	OnAsk func(Change)
-}
-
-func (c *SlavesConfig) withDefaults() {
-	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
-	c.Housekeeping = cmp.Or(c.Housekeeping, DefaultHousekeeping)
-	c.ConfirmDelay = cmp.Or(c.ConfirmDelay, DefaultConfirmDelay)
-	c.TransferBytes = cmp.Or(c.TransferBytes, DefaultTransferBytes)
-	c.MaxFrameBytes = cmp.Or(c.MaxFrameBytes, DefaultMaxFrameBytes)
-	if c.OnEvent == nil {
-		c.OnEvent = func(Event) {}
-	}
-}
-
-func (c *SlavesConfig) validate() error {
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("ha: "+format, args...))
-		}
-	}
-	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group must have at most %d bytes, not %d and %d",
-		maxNameBytes, len(c.Cluster), len(c.Group))
-	check(c.InSync.ID >= 0, "InSync.ID must be 0 or more, not %d", c.InSync.ID)
-	check(c.InSync.Epoch >= 0, "InSync.Epoch must be 0 or more, not %d", c.InSync.Epoch)
-	check(c.Log != nil, "Log is missing")
-	check(c.Heartbeat > 0 && c.ConfirmDelay > 0, "Heartbeat and ConfirmDelay must be positive, not %v and %v", c.Heartbeat, c.ConfirmDelay)
-	check(c.Housekeeping > c.Heartbeat, "Housekeeping (%v) must be longer than Heartbeat (%v)", c.Housekeeping, c.Heartbeat)
-	check(c.TransferBytes > 0, "TransferBytes must be positive, not %d", c.TransferBytes)
-	check(c.MaxFrameBytes >= c.TransferBytes, "MaxFrameBytes (%d) must be at least TransferBytes (%d)", c.MaxFrameBytes, c.TransferBytes)
-	return errors.Join(errs...)
-}
-
 // Slaves is the master's side of replication for one epoch. It sends the log to every slave
 // that connects, and tracks their acknowledgements. It cannot be reused after Serve
 // returns. It is safe for concurrent use. Java: HAService, HAConnection.
@@ -121,6 +37,15 @@ type Slaves struct {
 	conns    int
 	closed   bool
 }
+
+const (
+	// maxConns limits a server's connections. It reads from them before it has identified the peer.
+	maxConns = 256
+
+	// unwatched is how long Wait ignores the cancellation of a lazyContext. Most waits are
+	// shorter, and Done of a request's context costs more than the rest of a send.
+	unwatched = 5 * time.Millisecond
+)
 
 // NewSlaves validates cfg and returns a Slaves. Nothing runs until Serve is called.
 func NewSlaves(cfg SlavesConfig) (*Slaves, error) {
@@ -161,80 +86,6 @@ func (s *Slaves) Serve(ctx context.Context, l net.Listener) error {
 		return nil
 	}
 	return err
-}
-
-func (s *Slaves) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup) error {
-	pause := time.Duration(0)
-	for {
-		conn, err := l.Accept()
-		var passing interface{ Temporary() bool }
-		switch {
-		case err == nil:
-			pause = 0
-			if !s.admit() {
-				_ = conn.Close() // unused
-				continue
-			}
-			all.Go(func() { s.serve(ctx, conn) })
-		case ctx.Err() != nil:
-			return net.ErrClosed
-		case errors.As(err, &passing) && passing.Temporary(): // too many open files
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			if !sleep(ctx, pause) {
-				return net.ErrClosed
-			}
-		default:
-			return fmt.Errorf("ha: accept slaves at %v: %w", l.Addr(), err)
-		}
-	}
-}
-
-// reached returns a channel that is ready from a time on. It is At of internal/concurrency/timers, which this
-// package may not import.
-func reached(at time.Time) <-chan time.Time {
-	if d := time.Until(at); d > 0 {
-		return time.After(d)
-	}
-	ready := make(chan time.Time, 1) // holds the one value
-	ready <- time.Now()
-	return ready
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
-}
-
-func (s *Slaves) admit() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.conns == maxConns || s.closed {
-		return false
-	}
-	s.conns++
-	return true
-}
-
-// close fails all current and later waits.
-func (s *Slaves) close() {
-	s.mu.Lock()
-	s.closed = true
-	rest := s.waiters
-	s.waiters = nil
-	if s.reminder != nil {
-		s.reminder.Stop()
-	}
-	s.mu.Unlock()
-	for _, w := range rest {
-		w.done <- fmt.Errorf("ha: wait for acknowledgement of position %d: %w", w.position, ErrStopped)
-	}
 }
 
 // Written reports that the log is readable up to position, and starts sending the new
@@ -326,23 +177,6 @@ func (s *Slaves) Wait(ctx context.Context, position int64) error {
 	return nil
 }
 
-// enlist sends w its result, now or later.
-func (s *Slaves) enlist(w *waiter) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.closed:
-		w.done <- ErrStopped
-	case w.position <= s.core.Answerable():
-		w.done <- nil
-	default:
-		s.waiters = slices.Insert(s.waiters, s.waitersUpTo(w.position), w)
-		if s.reminder == nil && !w.until.IsZero() {
-			s.reminder = time.AfterFunc(time.Until(w.until), s.remind)
-		}
-	}
-}
-
 // Confirmed returns the position that every replica in the in-sync set has reached.
 func (s *Slaves) Confirmed() int64 { return s.confirmed.Load() }
 
@@ -362,6 +196,74 @@ func (s *Slaves) Stored(set []Member, setEpoch int64) {
 // Refused records that the controller has refused the change based on version base.
 func (s *Slaves) Refused(base int64) {
 	s.change(func(time.Time) { s.core.Refused(base) })
+}
+
+func (s *Slaves) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup) error {
+	pause := time.Duration(0)
+	for {
+		conn, err := l.Accept()
+		var passing interface{ Temporary() bool }
+		switch {
+		case err == nil:
+			pause = 0
+			if !s.admit() {
+				_ = conn.Close() // unused
+				continue
+			}
+			all.Go(func() { s.serve(ctx, conn) })
+		case ctx.Err() != nil:
+			return net.ErrClosed
+		case errors.As(err, &passing) && passing.Temporary(): // too many open files
+			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+			if !sleep(ctx, pause) {
+				return net.ErrClosed
+			}
+		default:
+			return fmt.Errorf("ha: accept slaves at %v: %w", l.Addr(), err)
+		}
+	}
+}
+
+func (s *Slaves) admit() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.conns == maxConns || s.closed {
+		return false
+	}
+	s.conns++
+	return true
+}
+
+// close fails all current and later waits.
+func (s *Slaves) close() {
+	s.mu.Lock()
+	s.closed = true
+	rest := s.waiters
+	s.waiters = nil
+	if s.reminder != nil {
+		s.reminder.Stop()
+	}
+	s.mu.Unlock()
+	for _, w := range rest {
+		w.done <- fmt.Errorf("ha: wait for acknowledgement of position %d: %w", w.position, ErrStopped)
+	}
+}
+
+// enlist sends w its result, now or later.
+func (s *Slaves) enlist(w *waiter) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.closed:
+		w.done <- ErrStopped
+	case w.position <= s.core.Answerable():
+		w.done <- nil
+	default:
+		s.waiters = slices.Insert(s.waiters, s.waitersUpTo(w.position), w)
+		if s.reminder == nil && !w.until.IsZero() {
+			s.reminder = time.AfterFunc(time.Until(w.until), s.remind)
+		}
+	}
 }
 
 // change runs do under mu, then wakes the goroutines that the change affects.
@@ -431,14 +333,6 @@ func (s *Slaves) notify(n notice) {
 		for _, p := range *s.senders.Load() {
 			p.wakeUp(&p.wants)
 		}
-	}
-}
-
-// signal fills a channel of capacity 1.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default: // a signal is already pending
 	}
 }
 
@@ -535,5 +429,36 @@ func (s *Slaves) remind() {
 	s.reminder = nil
 	if next < math.MaxInt64 {
 		s.reminder = time.AfterFunc(next, s.remind)
+	}
+}
+
+// reached returns a channel that is ready from a time on. It is At of internal/concurrency/timers, which this
+// package may not import.
+func reached(at time.Time) <-chan time.Time {
+	if d := time.Until(at); d > 0 {
+		return time.After(d)
+	}
+	ready := make(chan time.Time, 1) // holds the one value
+	ready <- time.Now()
+	return ready
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}
+
+// signal fills a channel of capacity 1.
+func signal(ch chan struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default: // a signal is already pending
 	}
 }

@@ -1,78 +1,13 @@
 package ha
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"time"
 )
-
-// DefaultRedial is the longest time between two attempts to reach the master.
-const DefaultRedial = 5 * time.Second
-
-// firstRedial is the first pause between attempts. It doubles with each failure.
-const firstRedial = 100 * time.Millisecond
-
-// ReceiverConfig configures a [Receiver]. Zero durations and sizes select the defaults.
-type ReceiverConfig struct {
-	Cluster, Group  string // must match the master's; up to 255 bytes each
-	ID, Incarnation int64  // of this replica
-	Log             SlaveLog
-	Promises        Promises
-	// Dial connects to the master at its current address. Its ctx ends when Dial returns,
-	// or after Redial.
-	Dial func(ctx context.Context) (net.Conn, error)
-	// FromLastFile makes an empty log start at the master's last file instead of its
-	// oldest. Java: isSyncFromLastFile.
-	FromLastFile bool
-	// KeepOld makes a slave that is too far behind keep its log and refuse to follow. By
-	// default it discards the log and starts again from the master's.
-	KeepOld bool
-	// LossEpoch is the epoch of the last unclean election that the controller has
-	// announced, or 0. Confirmed records from earlier epochs may be truncated; see
-	// [GivenUp].
-	LossEpoch int64
-
-	Heartbeat     time.Duration // DefaultHeartbeat; Java: haSendHeartbeatInterval
-	Housekeeping  time.Duration // DefaultHousekeeping; Java: haHousekeepingInterval
-	Redial        time.Duration // DefaultRedial; limits both a dial and the pause between dials
-	MaxFrameBytes int           // DefaultMaxFrameBytes
-
-	// OnEvent, if not nil, is called for each event, from the goroutine of Run with no lock
-	// held. It delays replication, and must not wait for Run to return.
-	OnEvent func(Event)
-}
-
-func (c *ReceiverConfig) withDefaults() {
-	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
-	c.Housekeeping = cmp.Or(c.Housekeeping, DefaultHousekeeping)
-	c.Redial = cmp.Or(c.Redial, DefaultRedial)
-	c.MaxFrameBytes = cmp.Or(c.MaxFrameBytes, DefaultMaxFrameBytes)
-	if c.OnEvent == nil {
-		c.OnEvent = func(Event) {}
-	}
-}
-
-func (c *ReceiverConfig) validate() error {
-	var errs []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf("ha: "+format, args...))
-		}
-	}
-	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group must have at most %d bytes, not %d and %d",
-		maxNameBytes, len(c.Cluster), len(c.Group))
-	check(c.ID >= 0, "ID must be 0 or more, not %d", c.ID)
-	check(c.Log != nil && c.Promises != nil && c.Dial != nil, "Log, Promises or Dial is missing")
-	check(c.Heartbeat > 0 && c.Redial > 0, "Heartbeat and Redial must be positive, not %v and %v", c.Heartbeat, c.Redial)
-	check(c.Housekeeping > c.Heartbeat, "Housekeeping (%v) must be longer than Heartbeat (%v)", c.Housekeeping, c.Heartbeat)
-	check(c.MaxFrameBytes > 0, "MaxFrameBytes must be positive, not %d", c.MaxFrameBytes)
-	return errors.Join(errs...)
-}
 
 // Receiver is the slave's side of replication. It connects to the current master and copies
 // its log. It is safe for concurrent use. Java: HAClient.
@@ -86,24 +21,6 @@ type Receiver struct {
 	status ReceiverStatus
 }
 
-// ReceiverStatus is a slave's snapshot of replication progress.
-type ReceiverStatus struct {
-	Connected bool
-	Addr      string    // address of the current or last master
-	MasterID  int64     // -1 before the first connection
-	Epoch     int64     // the master's epoch
-	Since     time.Time // when it connected or disconnected
-	Position  int64     // end of the slave's log
-	MasterEnd int64     // end of the master's log, as last reported
-	Confirmed int64     // as last reported by the master, at most Position
-	// LastRead is when data or a heartbeat last arrived, and LastWrite when an
-	// acknowledgement was last sent. The zero time means never.
-	LastRead, LastWrite time.Time
-	// BytesPerSecond is the receive rate over the last one or two seconds.
-	BytesPerSecond float64
-	Err            error // why the slave is not following
-}
-
 // NewReceiver validates cfg and returns a Receiver. Nothing runs until Run is called.
 func NewReceiver(cfg ReceiverConfig) (*Receiver, error) {
 	cfg.withDefaults()
@@ -115,17 +32,8 @@ func NewReceiver(cfg ReceiverConfig) (*Receiver, error) {
 	return r, nil
 }
 
-// Status returns the slave's progress.
-func (r *Receiver) Status() ReceiverStatus {
-	_, end := r.cfg.Log.Bounds()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.status
-	s.Position = end
-	s.Confirmed = min(s.Confirmed, end)
-	s.BytesPerSecond = r.rate.perSecond(time.Now())
-	return s
-}
+// firstRedial is the first pause between attempts. It doubles with each failure.
+const firstRedial = 100 * time.Millisecond
 
 // Run follows the master until ctx ends, and does not use the log after it returns. It
 // redials with exponential backoff after every error, because even a refusal may be fixed
@@ -159,19 +67,6 @@ func (r *Receiver) Run(ctx context.Context) {
 	}
 }
 
-// pause waits before the next attempt. It returns true if Hurry ended the wait.
-func (r *Receiver) pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	case <-r.hurry:
-		return true
-	}
-	return false
-}
-
 // Hurry makes a disconnected slave redial immediately. Call it when the master is likely to
 // be reachable again. It does not block.
 func (r *Receiver) Hurry() {
@@ -182,6 +77,36 @@ func (r *Receiver) Hurry() {
 		return
 	}
 	signal(r.hurry)
+}
+
+// ReceiverStatus is a slave's snapshot of replication progress.
+type ReceiverStatus struct {
+	Connected bool
+	Addr      string    // address of the current or last master
+	MasterID  int64     // -1 before the first connection
+	Epoch     int64     // the master's epoch
+	Since     time.Time // when it connected or disconnected
+	Position  int64     // end of the slave's log
+	MasterEnd int64     // end of the master's log, as last reported
+	Confirmed int64     // as last reported by the master, at most Position
+	// LastRead is when data or a heartbeat last arrived, and LastWrite when an
+	// acknowledgement was last sent. The zero time means never.
+	LastRead, LastWrite time.Time
+	// BytesPerSecond is the receive rate over the last one or two seconds.
+	BytesPerSecond float64
+	Err            error // why the slave is not following
+}
+
+// Status returns the slave's progress.
+func (r *Receiver) Status() ReceiverStatus {
+	_, end := r.cfg.Log.Bounds()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.status
+	s.Position = end
+	s.Confirmed = min(s.Confirmed, end)
+	s.BytesPerSecond = r.rate.perSecond(time.Now())
+	return s
 }
 
 // connect follows the master until the connection ends. err is never nil.
@@ -209,6 +134,19 @@ func (r *Receiver) connect(ctx context.Context) (followed bool, addr string, err
 	r.lost(err)
 	w.close(err)
 	return f.followed, w.peer(), err
+}
+
+// pause waits before the next attempt. It returns true if Hurry ended the wait.
+func (r *Receiver) pause(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+	case <-t.C:
+	case <-r.hurry:
+		return true
+	}
+	return false
 }
 
 // lost records that the slave is disconnected, and why.
@@ -269,25 +207,6 @@ func (f *follower) run(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-// next returns the body of the next frame, which must be of kind want. A goodbye becomes an
-// error.
-func (f *follower) next(want frameKind, until time.Time) ([]byte, error) {
-	kind, body, err := f.wire.next(until)
-	switch {
-	case err != nil:
-		return nil, err
-	case kind == want:
-		return body, nil
-	case kind != kindGoodbye:
-		return nil, fmt.Errorf("ha: from %s: %w: want %v, got %v", f.wire.peer(), ErrBadFrame, want, kind)
-	}
-	g, err := parseGoodbye(body)
-	if err == nil {
-		err = refusedBy(f.wire.peer(), g)
-	}
-	return nil, err
 }
 
 // handshake sends the slave's hello and reads the master's.
@@ -437,32 +356,6 @@ func (f *follower) checkEnd() error {
 	return nil
 }
 
-// oldEpoch returns an error if the replica has promised an epoch above the master's.
-func (f *follower) oldEpoch() error {
-	if highest := f.r.cfg.Promises.Highest(); highest > f.master.epoch && !f.r.lacks(guardFence) {
-		return fmt.Errorf("ha: the master at %s has epoch %d, but this replica has promised epoch %d: %w", f.wire.peer(), f.master.epoch, highest, ErrOldEpoch)
-	}
-	return nil
-}
-
-// ack acknowledges the end of the log. Rule 3: it checks the promise after the records are
-// written. A later promise reads the end of the log afterwards, so its report covers this
-// ack.
-func (f *follower) ack() error {
-	if err := f.oldEpoch(); err != nil {
-		return err
-	}
-	f.out = appendAck(f.out[:0], ackBody{position: f.end, epoch: f.master.epoch})
-	// Time already spent waiting for the master counts against the write timeout.
-	if err := f.wire.write(f.out, f.wire.silence-f.wire.quiet); err != nil {
-		return err
-	}
-	f.r.mu.Lock()
-	defer f.r.mu.Unlock()
-	f.r.status.LastWrite = f.wire.lastWrite
-	return nil
-}
-
 // receive writes and acknowledges all buffered data frames together. If none arrives in
 // time, it sends an ack as a heartbeat.
 func (f *follower) receive(ctx context.Context) error {
@@ -568,4 +461,49 @@ func (f *follower) append(ctx context.Context, b Batch) error {
 	}
 	f.end = b.Last()
 	return nil
+}
+
+// ack acknowledges the end of the log. Rule 3: it checks the promise after the records are
+// written. A later promise reads the end of the log afterwards, so its report covers this
+// ack.
+func (f *follower) ack() error {
+	if err := f.oldEpoch(); err != nil {
+		return err
+	}
+	f.out = appendAck(f.out[:0], ackBody{position: f.end, epoch: f.master.epoch})
+	// Time already spent waiting for the master counts against the write timeout.
+	if err := f.wire.write(f.out, f.wire.silence-f.wire.quiet); err != nil {
+		return err
+	}
+	f.r.mu.Lock()
+	defer f.r.mu.Unlock()
+	f.r.status.LastWrite = f.wire.lastWrite
+	return nil
+}
+
+// oldEpoch returns an error if the replica has promised an epoch above the master's.
+func (f *follower) oldEpoch() error {
+	if highest := f.r.cfg.Promises.Highest(); highest > f.master.epoch && !f.r.lacks(guardFence) {
+		return fmt.Errorf("ha: the master at %s has epoch %d, but this replica has promised epoch %d: %w", f.wire.peer(), f.master.epoch, highest, ErrOldEpoch)
+	}
+	return nil
+}
+
+// next returns the body of the next frame, which must be of kind want. A goodbye becomes an
+// error.
+func (f *follower) next(want frameKind, until time.Time) ([]byte, error) {
+	kind, body, err := f.wire.next(until)
+	switch {
+	case err != nil:
+		return nil, err
+	case kind == want:
+		return body, nil
+	case kind != kindGoodbye:
+		return nil, fmt.Errorf("ha: from %s: %w: want %v, got %v", f.wire.peer(), ErrBadFrame, want, kind)
+	}
+	g, err := parseGoodbye(body)
+	if err == nil {
+		err = refusedBy(f.wire.peer(), g)
+	}
+	return nil, err
 }
