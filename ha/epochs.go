@@ -135,10 +135,12 @@ func checkEpochs(list []Epoch, first, end int64) error {
 		return fmt.Errorf("%w: the log begins at %d and ends at %d", ErrBadEpochs, first, end)
 	}
 	for k, e := range list {
+		missesLogStart := k == 0 && e.First != first
+		outOfOrder := k > 0 && e.First < list[k-1].First
 		switch {
 		case e.Number < 0 || k > 0 && e.Number <= list[k-1].Number:
 			return fmt.Errorf("%w: epoch %d at entry %d of %s is negative or does not increase", ErrBadEpochs, e.Number, k+1, epochsText(list))
-		case k == 0 && e.First != first || k > 0 && e.First < list[k-1].First || e.First > end+1:
+		case missesLogStart || outOfOrder || e.First > end+1:
 			return fmt.Errorf("%w: epoch %d begins at %d in a log from %d to %d", ErrBadEpochs, e.Number, e.First, first, end)
 		}
 	}

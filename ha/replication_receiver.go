@@ -43,12 +43,12 @@ const firstRedial = 100 * time.Millisecond
 // drops the connection without notice, as in a crash.
 func (r *Receiver) Run(ctx context.Context) {
 	pause := time.Duration(0)
-	said := ""
+	reported := ""
 	for ctx.Err() == nil {
 		begun := time.Now()
 		followed, addr, err := r.connect(ctx)
 		if followed {
-			said = ""
+			reported = ""
 		}
 		if followed && time.Since(begun) >= r.cfg.Redial {
 			pause = 0
@@ -57,8 +57,8 @@ func (r *Receiver) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if err.Error() != said {
-			said = err.Error()
+		if err.Error() != reported {
+			reported = err.Error()
 			r.cfg.OnEvent(MasterDisconnected{Addr: addr, Err: err, Retry: pause})
 		}
 		if r.pause(ctx, pause) {
@@ -174,6 +174,8 @@ type follower struct {
 	out      []byte
 }
 
+// run is the whole protocol of a slave: exchange hellos, make the log match the master's, then
+// append and acknowledge until an error.
 func (f *follower) run(ctx context.Context) error {
 	mine, err := f.handshake()
 	if err != nil {
@@ -195,7 +197,10 @@ func (f *follower) run(ctx context.Context) error {
 	f.followed = true
 	r := f.r
 	r.mu.Lock()
-	r.status.Connected, r.status.Addr, r.status.MasterID, r.status.Epoch = true, f.wire.peer(), f.master.id, f.master.epoch
+	r.status.Connected = true
+	r.status.Addr = f.wire.peer()
+	r.status.MasterID = f.master.id
+	r.status.Epoch = f.master.epoch
 	r.status.Since = time.Now()
 	r.status.MasterEnd = f.master.end
 	r.status.Confirmed = f.master.confirmed
@@ -250,12 +255,13 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 	keep, divergeErr := Diverge(m.epochs, m.first, m.end, mine.epochs, mine.end)
 	confirmed := cfg.Log.Confirmed()
 	givenUp := GivenUp(mine.epochs, confirmed, cfg.LossEpoch, m.epoch)
+	mayDiscardLog := !cfg.KeepOld && m.begin > mine.first && (confirmed < m.begin || givenUp)
 	switch {
-	case errors.Is(divergeErr, ErrTooFarBehind) && !cfg.KeepOld && m.begin > mine.first && (confirmed < m.begin || givenUp):
+	case errors.Is(divergeErr, ErrTooFarBehind) && mayDiscardLog:
 		keep = 0
 	case divergeErr != nil:
 		return divergeErr
-	case keep != m.keep || keep == 0 && m.begin == 0 && (mine.end > 0 || mine.first > 1) || keep > 0 && m.begin > 0:
+	case m.contradicts(mine, keep):
 		return fmt.Errorf("ha: the master at %s expects this log to end at %d and restart at %d, but the epoch histories match up to %d: %w",
 			f.wire.peer(), m.keep, m.begin, keep, ErrBadEpochs)
 	}
@@ -271,8 +277,10 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 		}
 		keep = common
 	}
+	truncatesConfirmed := keep > 0 && keep < confirmed
+	discardsConfirmed := keep == 0 && confirmed >= max(mine.first, 1)
 	lost := int64(0)
-	if divergeErr == nil && (keep < confirmed && keep > 0 || keep == 0 && confirmed >= max(mine.first, 1)) {
+	if divergeErr == nil && (truncatesConfirmed || discardsConfirmed) {
 		lost = confirmed - keep
 	}
 	if lost > 0 && !givenUp {
@@ -300,6 +308,15 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 		}
 	}
 	return f.checkEnd()
+}
+
+// contradicts reports whether the master's instructions do not fit keep, the last position that
+// the slave has found to be in both logs.
+func (m *masterHello) contradicts(mine *slaveHello, keep int64) bool {
+	logWasUsed := mine.end > 0 || mine.first > 1
+	restartMissing := keep == 0 && m.begin == 0 && logWasUsed
+	restartNeedless := keep > 0 && m.begin > 0
+	return keep != m.keep || restartMissing || restartNeedless
 }
 
 // hasUnusedEpoch reports whether the slave has an epoch that starts after end and that the
