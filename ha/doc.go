@@ -32,6 +32,20 @@
 //	Replica        Participant       keeps a replica's role, promises and lease
 //	Controller     ControllerServer  elects masters and stores the in-sync set
 //
+// # Reading order
+//
+// Replication works without elections. Start with the package's example, and then read:
+//
+//  1. replication_log.go: what the package needs from a log.
+//  2. replication_master.go: [Slaves] accepts connections, and appends wait in it.
+//  3. replication_sender.go: the master's side of one connection.
+//  4. replication_receiver.go: [Receiver], the slave's side.
+//  5. epochs.go: [Diverge] finds where two logs differ.
+//  6. replication_insync.go: [InSync] decides when an append can be acknowledged.
+//
+// For elections, read election_messages.go, then the state machines in election_controller.go and
+// election_replica.go, then their drivers in election_controller_server.go and election_participant.go.
+//
 // # Replication
 //
 // The master runs [Slaves.Serve] and each slave runs [Receiver.Run]:
