@@ -66,16 +66,6 @@ type AppendOptions struct {
 	Callers int
 }
 
-func (o AppendOptions) purpose() Purpose {
-	switch {
-	case o.Frees:
-		return ForCleaning
-	case o.UseReserve:
-		return max(o.Purpose, ForDelivery)
-	}
-	return o.Purpose
-}
-
 // Appended locates the first record of a batch. The other records follow consecutively.
 type Appended struct {
 	QueueOffset int64 // for a record that enters no queue: 0, or see [Batch.Number]
@@ -341,6 +331,16 @@ func (a *appender) setNoEpoch(v bool) {
 	defer a.mu.Unlock()
 	a.mu.noEpoch = v
 	a.refuseLocked()
+}
+
+func (o AppendOptions) purpose() Purpose {
+	switch {
+	case o.Frees:
+		return ForCleaning
+	case o.UseReserve:
+		return max(o.Purpose, ForDelivery)
+	}
+	return o.Purpose
 }
 
 // refusalLocked returns the error for an append before its admission. A full store refuses only new messages here.

@@ -21,50 +21,6 @@ type reader struct {
 	responses bufpool.Pool
 }
 
-// minScan is the number of bytes of queue entries that one Get may always scan. Java: DefaultMessageStore.getMessage,
-// maxFilterMessageCount.
-const minScan = 16000
-
-// GetStatus is the outcome of [Store.Get]. Java: GetMessageStatus.
-type GetStatus int
-
-// Statuses of a Get at offset o of a queue that holds [min, max), each with GetResult.Next and
-// RocketMQ's name.
-//
-// Differs: OFFSET_FOUND_NULL and MESSAGE_WAS_REMOVING do not occur, because a queue has no holes
-// and does not outlive its records. Get skips the offsets of lost records (see [PlanSalvage]) like
-// those that do not match. It also skips offsets that compaction has removed, even below min.
-const (
-	GetFound         GetStatus = iota // records found; next follows the last entry examined. FOUND
-	GetNoQueue                        // the queue is unknown; next 0. NO_MATCHED_LOGIC_QUEUE
-	GetEmptyQueue                     // max is 0; next 0. NO_MESSAGE_IN_QUEUE
-	GetTooSmall                       // o < min; next min. OFFSET_TOO_SMALL
-	GetOverflowOne                    // o = max: no record yet; next o. OFFSET_OVERFLOW_ONE
-	GetOverflowBadly                  // o > max; next max. OFFSET_OVERFLOW_BADLY
-	GetNoMatch                        // no examined entry matched; next follows them. NO_MATCHED_MESSAGE
-)
-
-// String returns RocketMQ's name of the status.
-func (s GetStatus) String() string {
-	switch s {
-	case GetFound:
-		return "FOUND"
-	case GetNoQueue:
-		return "NO_MATCHED_LOGIC_QUEUE"
-	case GetEmptyQueue:
-		return "NO_MESSAGE_IN_QUEUE"
-	case GetTooSmall:
-		return "OFFSET_TOO_SMALL"
-	case GetOverflowOne:
-		return "OFFSET_OVERFLOW_ONE"
-	case GetOverflowBadly:
-		return "OFFSET_OVERFLOW_BADLY"
-	case GetNoMatch:
-		return "NO_MATCHED_MESSAGE"
-	}
-	return "UNKNOWN"
-}
-
 // GetRequest selects the records of a queue from an offset.
 type GetRequest struct {
 	Topic   string
@@ -103,6 +59,25 @@ type GetResult struct {
 	// Lost are the offsets before Next that Get has skipped because their records are lost; see [PlanSalvage].
 	Lost []int64
 }
+
+// GetStatus is the outcome of [Store.Get]. Java: GetMessageStatus.
+type GetStatus int
+
+// Statuses of a Get at offset o of a queue that holds [min, max), each with GetResult.Next and
+// RocketMQ's name.
+//
+// Differs: OFFSET_FOUND_NULL and MESSAGE_WAS_REMOVING do not occur, because a queue has no holes
+// and does not outlive its records. Get skips the offsets of lost records (see [PlanSalvage]) like
+// those that do not match. It also skips offsets that compaction has removed, even below min.
+const (
+	GetFound         GetStatus = iota // records found; next follows the last entry examined. FOUND
+	GetNoQueue                        // the queue is unknown; next 0. NO_MATCHED_LOGIC_QUEUE
+	GetEmptyQueue                     // max is 0; next 0. NO_MESSAGE_IN_QUEUE
+	GetTooSmall                       // o < min; next min. OFFSET_TOO_SMALL
+	GetOverflowOne                    // o = max: no record yet; next o. OFFSET_OVERFLOW_ONE
+	GetOverflowBadly                  // o > max; next max. OFFSET_OVERFLOW_BADLY
+	GetNoMatch                        // no examined entry matched; next follows them. NO_MATCHED_MESSAGE
+)
 
 // Get reads records of one queue, from disk if necessary. Finding none is a status, not an error.
 // Records of a light queue have that queue's ID and offsets. Java: DefaultMessageStore.getMessage.
@@ -180,38 +155,9 @@ func (rd *reader) getDense(q *consumequeue.Queue, r GetRequest) (GetResult, erro
 	return res, nil
 }
 
-// fewRecords is the longest list of records that is not worth recycling.
-const fewRecords = 32
-
-// bufferFor returns reusable memory for the records of units, or nil if they need little.
-func (rd *reader) bufferFor(q *consumequeue.Queue, r GetRequest, units []consumequeue.Unit) *bufpool.Buffer {
-	if !r.Reuse || isLight(q.Key) { // Get replaces the records of a light queue
-		return nil
-	}
-	size := 0
-	if rd.log.OnDisk(units[0].Position) {
-		for _, u := range units {
-			if u.Size <= commitlog.ScanBytes { // a larger record is read into its own memory
-				size += int(u.Size)
-			}
-		}
-	}
-	if size >= bufpool.MinSize || size == 0 && len(units) > fewRecords {
-		return rd.responses.Get(size)
-	}
-	return nil
-}
-
-// readFailed returns the result of a Get after a read error. Its first records or its topic may have been deleted.
-func (rd *reader) readFailed(q *consumequeue.Queue, r GetRequest, err error) (GetResult, error) {
-	if rd.queues.Get(q.Key) != q { // the topic was dropped meanwhile
-		return GetResult{Status: GetNoQueue}, nil
-	}
-	if b := q.Bounds(); r.Offset < b.Min {
-		return GetResult{Status: GetTooSmall, Next: b.Min, Min: b.Min, Max: b.Max}, nil
-	}
-	return GetResult{}, rd.readError(r, err)
-}
+// minScan is the number of bytes of queue entries that one Get may always scan. Java: DefaultMessageStore.getMessage,
+// maxFilterMessageCount.
+const minScan = 16000
 
 // choose collects the queue entries that Get returns, and returns the offset at which it stopped.
 func (rd *reader) choose(v *consumequeue.View, r GetRequest, chosen *[]consumequeue.Unit, lost *[]int64) (next int64, err error) {
@@ -250,6 +196,39 @@ func (rd *reader) choose(v *consumequeue.View, r GetRequest, chosen *[]consumequ
 	return next, nil
 }
 
+// fewRecords is the longest list of records that is not worth recycling.
+const fewRecords = 32
+
+// bufferFor returns reusable memory for the records of units, or nil if they need little.
+func (rd *reader) bufferFor(q *consumequeue.Queue, r GetRequest, units []consumequeue.Unit) *bufpool.Buffer {
+	if !r.Reuse || isLight(q.Key) { // Get replaces the records of a light queue
+		return nil
+	}
+	size := 0
+	if rd.log.OnDisk(units[0].Position) {
+		for _, u := range units {
+			if u.Size <= commitlog.ScanBytes { // a larger record is read into its own memory
+				size += int(u.Size)
+			}
+		}
+	}
+	if size >= bufpool.MinSize || size == 0 && len(units) > fewRecords {
+		return rd.responses.Get(size)
+	}
+	return nil
+}
+
+// readFailed returns the result of a Get after a read error. Its first records or its topic may have been deleted.
+func (rd *reader) readFailed(q *consumequeue.Queue, r GetRequest, err error) (GetResult, error) {
+	if rd.queues.Get(q.Key) != q { // the topic was dropped meanwhile
+		return GetResult{Status: GetNoQueue}, nil
+	}
+	if b := q.Bounds(); r.Offset < b.Min {
+		return GetResult{Status: GetTooSmall, Next: b.Min, Min: b.Min, Max: b.Max}, nil
+	}
+	return GetResult{}, rd.readError(r, err)
+}
+
 // readError prepares the error of a read for the caller.
 func (rd *reader) readError(r GetRequest, err error) error {
 	if rd.health.closed.Load() {
@@ -278,4 +257,25 @@ func (p *unitPool) put(u *[]consumequeue.Unit) {
 		*u = (*u)[:0]
 		p.pool.Put(u)
 	}
+}
+
+// String returns RocketMQ's name of the status.
+func (s GetStatus) String() string {
+	switch s {
+	case GetFound:
+		return "FOUND"
+	case GetNoQueue:
+		return "NO_MATCHED_LOGIC_QUEUE"
+	case GetEmptyQueue:
+		return "NO_MESSAGE_IN_QUEUE"
+	case GetTooSmall:
+		return "OFFSET_TOO_SMALL"
+	case GetOverflowOne:
+		return "OFFSET_OVERFLOW_ONE"
+	case GetOverflowBadly:
+		return "OFFSET_OVERFLOW_BADLY"
+	case GetNoMatch:
+		return "NO_MATCHED_MESSAGE"
+	}
+	return "UNKNOWN"
 }

@@ -47,66 +47,6 @@ type Store struct {
 	closeErr  error         // result of closing; set before closeDone is closed
 }
 
-// base holds the first parts of a Store, which all later ones may use.
-type base struct {
-	cfg     *Config
-	queues  *consumequeue.Table
-	extents *consumequeue.Extents
-	index   *keyindex.Index
-	log     *commitlog.Log
-	signals *signals
-	health  *health
-}
-
-// newStore connects the parts of a store. It does no I/O and starts no goroutine.
-func newStore(cfg Config, disk vfs.FS) *Store {
-	s := &Store{cfg: cfg, closeDone: make(chan struct{})}
-	s.log.Dir = filepath.Join(cfg.Dir, commitLogName)
-	s.log.FileSize = cfg.FileSize
-	s.log.Ephemeral = cfg.Throwaway
-	s.log.Cache.Budget = cfg.CacheBytes
-	s.log.Disk, s.log.Faults = disk, cfg.Disk.faults()
-	s.extents.Series = consumequeue.ExtentSeries(filepath.Join(cfg.Dir, queuesName), disk, &s.log.Handles)
-	s.index.Series = vfs.Series{Dir: filepath.Join(cfg.Dir, indexName), Magic: keyindex.Magic, FS: disk, Handles: &s.log.Handles}
-	s.index.TableEntries, s.index.FileBlocks = cfg.tableEntries, cfg.indexBlocks
-
-	s.health = health{cfg: &s.cfg, signals: &s.signals}
-	b := base{&s.cfg, &s.queues, &s.extents, &s.index, &s.log, &s.signals, &s.health}
-	s.format = formatFile{base: b, saving: make(chan struct{}, 1)}
-	s.dispatcher = dispatcher{base: b}
-	s.reader = reader{base: b, dispatcher: &s.dispatcher}
-	s.checkpointer = checkpointer{base: b, dispatcher: &s.dispatcher}
-	s.surveyor = surveyor{base: b, dispatcher: &s.dispatcher, reader: &s.reader, checkpointer: &s.checkpointer}
-	s.guard = diskGuard{base: b, ledger: ledger{base: b}, dispatched: s.dispatcher.dispatched.Load}
-	s.flusher = flusher{
-		base: b, dispatcher: &s.dispatcher, checkpointer: &s.checkpointer, guard: &s.guard,
-		stop: make(chan struct{}), done: make(chan struct{}),
-	}
-	s.appender = appender{base: b, format: &s.format, dispatcher: &s.dispatcher, guard: &s.guard, flusher: &s.flusher}
-	s.pauses = pauses{base: b, format: &s.format, turn: make(chan struct{}, 1)}
-	s.retention = retention{
-		base: b, dispatcher: &s.dispatcher, reader: &s.reader, guard: &s.guard, flusher: &s.flusher, appender: &s.appender,
-		surveyor: &s.surveyor, pauses: &s.pauses, releases: make(map[DeletionReason]release),
-	}
-	s.compactor = compactor{
-		base: b, dispatcher: &s.dispatcher, reader: &s.reader, guard: &s.guard, flusher: &s.flusher, appender: &s.appender,
-		pauses: &s.pauses, retention: &s.retention,
-	}
-	s.recovery = recovery{base: b, dispatcher: &s.dispatcher, checkpointer: &s.checkpointer}
-	s.janitor = janitor{
-		base: b, dispatcher: &s.dispatcher, checkpointer: &s.checkpointer, guard: &s.guard, flusher: &s.flusher, appender: &s.appender,
-		pauses: &s.pauses, retention: &s.retention, done: make(chan struct{}),
-	}
-
-	// The hooks: all calls from a part to a later one.
-	s.health.refusalChanged = s.appender.updateRefusal
-	s.dispatcher.checkpointWanted = s.checkpointer.wanted
-	s.dispatcher.dropWritten, s.dispatcher.queueBeforeDrop = s.appender.dropWritten, s.appender.queueBeforeDrop
-	s.guard.nextPosition = s.appender.nextPosition
-	s.flusher.repair = s.appender.repair
-	return s
-}
-
 // Open opens or creates the data directory cfg.Dir, recovers from a crash and rebuilds missing
 // parts of the consume queues.
 //
@@ -187,6 +127,66 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	go s.flusher.run()
 	go s.janitor.run()
 	return s, nil
+}
+
+// newStore connects the parts of a store. It does no I/O and starts no goroutine.
+func newStore(cfg Config, disk vfs.FS) *Store {
+	s := &Store{cfg: cfg, closeDone: make(chan struct{})}
+	s.log.Dir = filepath.Join(cfg.Dir, commitLogName)
+	s.log.FileSize = cfg.FileSize
+	s.log.Ephemeral = cfg.Throwaway
+	s.log.Cache.Budget = cfg.CacheBytes
+	s.log.Disk, s.log.Faults = disk, cfg.Disk.faults()
+	s.extents.Series = consumequeue.ExtentSeries(filepath.Join(cfg.Dir, queuesName), disk, &s.log.Handles)
+	s.index.Series = vfs.Series{Dir: filepath.Join(cfg.Dir, indexName), Magic: keyindex.Magic, FS: disk, Handles: &s.log.Handles}
+	s.index.TableEntries, s.index.FileBlocks = cfg.tableEntries, cfg.indexBlocks
+
+	s.health = health{cfg: &s.cfg, signals: &s.signals}
+	b := base{&s.cfg, &s.queues, &s.extents, &s.index, &s.log, &s.signals, &s.health}
+	s.format = formatFile{base: b, saving: make(chan struct{}, 1)}
+	s.dispatcher = dispatcher{base: b}
+	s.reader = reader{base: b, dispatcher: &s.dispatcher}
+	s.checkpointer = checkpointer{base: b, dispatcher: &s.dispatcher}
+	s.surveyor = surveyor{base: b, dispatcher: &s.dispatcher, reader: &s.reader, checkpointer: &s.checkpointer}
+	s.guard = diskGuard{base: b, ledger: ledger{base: b}, dispatched: s.dispatcher.dispatched.Load}
+	s.flusher = flusher{
+		base: b, dispatcher: &s.dispatcher, checkpointer: &s.checkpointer, guard: &s.guard,
+		stop: make(chan struct{}), done: make(chan struct{}),
+	}
+	s.appender = appender{base: b, format: &s.format, dispatcher: &s.dispatcher, guard: &s.guard, flusher: &s.flusher}
+	s.pauses = pauses{base: b, format: &s.format, turn: make(chan struct{}, 1)}
+	s.retention = retention{
+		base: b, dispatcher: &s.dispatcher, reader: &s.reader, guard: &s.guard, flusher: &s.flusher, appender: &s.appender,
+		surveyor: &s.surveyor, pauses: &s.pauses, releases: make(map[DeletionReason]release),
+	}
+	s.compactor = compactor{
+		base: b, dispatcher: &s.dispatcher, reader: &s.reader, guard: &s.guard, flusher: &s.flusher, appender: &s.appender,
+		pauses: &s.pauses, retention: &s.retention,
+	}
+	s.recovery = recovery{base: b, dispatcher: &s.dispatcher, checkpointer: &s.checkpointer}
+	s.janitor = janitor{
+		base: b, dispatcher: &s.dispatcher, checkpointer: &s.checkpointer, guard: &s.guard, flusher: &s.flusher, appender: &s.appender,
+		pauses: &s.pauses, retention: &s.retention, done: make(chan struct{}),
+	}
+
+	// The hooks: all calls from a part to a later one.
+	s.health.refusalChanged = s.appender.updateRefusal
+	s.dispatcher.checkpointWanted = s.checkpointer.wanted
+	s.dispatcher.dropWritten, s.dispatcher.queueBeforeDrop = s.appender.dropWritten, s.appender.queueBeforeDrop
+	s.guard.nextPosition = s.appender.nextPosition
+	s.flusher.repair = s.appender.repair
+	return s
+}
+
+// base holds the first parts of a Store, which all later ones may use.
+type base struct {
+	cfg     *Config
+	queues  *consumequeue.Table
+	extents *consumequeue.Extents
+	index   *keyindex.Index
+	log     *commitlog.Log
+	signals *signals
+	health  *health
 }
 
 // Positions describes the progress of the log. A position counts records from 1.
