@@ -122,7 +122,8 @@ func (c *compactionRun) run(ctx context.Context) error {
 		return err
 	}
 	kept := slices.DeleteFunc(c.latest, func(e candidate) bool {
-		return e.position > c.UpTo || e.offset < c.held && e.isTombstone() && e.graceFrom < c.now && c.now-e.graceFrom >= c.TombstoneRetention.Milliseconds()
+		expiredTombstone := e.isTombstone() && e.graceFrom < c.now && c.now-e.graceFrom >= c.TombstoneRetention.Milliseconds()
+		return e.position > c.UpTo || expiredTombstone && e.offset < c.held
 	})
 	slices.SortFunc(kept, func(a, b candidate) int { return cmp.Compare(a.offset, b.offset) })
 	c.survivors += int64(len(kept))

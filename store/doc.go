@@ -59,6 +59,20 @@
 // the store opens read-only and [Store.Err] names the file and position. [PlanSalvage] plans
 // the repair. [Store.Kill] and [Store.PowerOff] simulate a crash and a power failure.
 //
+// # Reading order
+//
+// Start with the package's example. These files are the core, and the next section traces an
+// append, a read and a recovery through them:
+//
+//  1. store.go: [Store], its parts, and [Open].
+//  2. append.go, append_group.go: [Store.Append] and group commit.
+//  3. internal/commitlog/log.go and write.go: the files of the log.
+//  4. dispatch.go, internal/consumequeue/queue.go: a record enters its consume queue.
+//  5. read.go: [Store.Get].
+//  6. flush.go: a record becomes durable.
+//  7. checkpoint.go, recovery.go: the start after a crash.
+//  8. retention.go: old files are deleted.
+//
 // # Implementation
 //
 // A Store consists of parts that own their state and locks. Each uses only the parts above it in

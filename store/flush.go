@@ -60,8 +60,11 @@ const (
 // noteWritten schedules the flusher's and the janitor's work after a write. Only the leader calls it. rolled means
 // that the write started a file.
 func (f *flusher) noteWritten(rolled bool) {
-	if !f.cfg.Throwaway && !f.armed.Load() && !f.armed.Swap(true) ||
-		f.cfg.Throwaway && rolled { // a full file to close
+	if f.cfg.Throwaway {
+		if rolled { // a full file to close
+			f.signals.wakeFlusher()
+		}
+	} else if !f.armed.Load() && !f.armed.Swap(true) { // the first write since a sync began
 		f.signals.wakeFlusher()
 	}
 	if rolled && !f.cfg.Throwaway {

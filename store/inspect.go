@@ -240,7 +240,8 @@ func (in *inspector) files() {
 		path := filepath.Join(s.dir, commitlog.FirstName)
 		in.find(Finding{
 			Kind: FindingBeginning, Path: path, First: s.first,
-			Text:   fmt.Sprintf("%s: %s; the first existing file begins at position %d, and earlier files may be missing", path, in.dataDir.recovery.Lost, s.first),
+			Text: fmt.Sprintf("%s: %s; the first existing file begins at position %d, and earlier files may be missing",
+				path, in.dataDir.recovery.Lost, s.first),
 			Remedy: "restore the file from a copy, or start the log at the first existing file with inspect --salvage",
 		})
 	}
@@ -339,7 +340,8 @@ func (in *inspector) file(f *scannedFile, end int64, lastOne bool) {
 		in.unreadableFrom(f.next)
 		in.find(Finding{
 			Kind: FindingTorn, Path: f.path, First: f.next, Byte: int64(f.tail),
-			Text:   fmt.Sprintf("%s ends in %d bytes that are not a record, from byte %d: a crash tore a write that was never reported as durable", f.path, rest, f.tail),
+			Text: fmt.Sprintf("%s ends in %d bytes that are not a record, from byte %d: a crash tore a write that was never reported as durable",
+				f.path, rest, f.tail),
 			Remedy: in.ifOpens("nothing: the next start truncates them"), Harmless: in.result.Opens != OpensReadOnly,
 		})
 	case rest > 0:

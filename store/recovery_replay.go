@@ -42,8 +42,11 @@ func (rc *recovery) loadQueues(cp *checkpoint, starts []queueStart) error {
 // covers reports whether the log continues a checkpoint's queues and key index. A corrupt log and its queues end at
 // the corruption. The files with later queue entries stay, because they show a salvage which records were lost.
 func (rc *recovery) covers(cp *checkpoint) bool {
-	return cp != nil && cp.position > 0 && cp.position >= rc.log.First()-1 &&
-		(cp.position <= rc.log.Written() || rc.health.readOnly != nil)
+	if cp == nil || cp.position <= 0 {
+		return false
+	}
+	isCorrupt := rc.health.readOnly != nil
+	return cp.position >= rc.log.First()-1 && (cp.position <= rc.log.Written() || isCorrupt)
 }
 
 // loadCheckpointed loads the checkpoint's queues and key index. taken is false if they do not match log or files.

@@ -121,7 +121,8 @@ func clearDir(dir string, disk vfs.FS) error {
 	log := filepath.Join(dir, commitLogName)
 	gone := log + tempSuffix
 	// Remove the evidence of a longer log first, then the whole log in one step.
-	if err := errors.Join(disk.Remove(gone), disk.Remove(filepath.Join(dir, checkpointName)), disk.Remove(filepath.Join(dir, StateDir)), disk.SyncDir(dir)); err != nil {
+	checkpointPath, statePath := filepath.Join(dir, checkpointName), filepath.Join(dir, StateDir)
+	if err := errors.Join(disk.Remove(gone), disk.Remove(checkpointPath), disk.Remove(statePath), disk.SyncDir(dir)); err != nil {
 		return err
 	}
 	if err := disk.Rename(log, gone); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -169,11 +169,13 @@ func (s *logScan) contradiction() error {
 	for i := range s.files {
 		f := &s.files[i]
 		if f.stray > 0 && i+1 < len(s.files) {
-			return fmt.Errorf("%w: commit log file %s holds readable records that belong to the next file, %s; the files are from different copies of the log: move the wrong one away",
+			return fmt.Errorf("%w: commit log file %s holds readable records that belong to the next file, %s; "+
+				"the files are from different copies of the log: move the wrong one away",
 				ErrDamaged, f.path, s.files[i+1].path)
 		}
 		if i > 0 && f.headerSize > 0 && s.files[i-1].headerSize > 0 && f.header.Epoch < s.files[i-1].header.Epoch {
-			return fmt.Errorf("%w: commit log file %s has epoch %d, but the preceding file %s has epoch %d; the files are from different histories of the log: move the wrong ones away",
+			return fmt.Errorf("%w: commit log file %s has epoch %d, but the preceding file %s has epoch %d; "+
+				"the files are from different histories of the log: move the wrong ones away",
 				ErrDamaged, f.path, f.header.Epoch, s.files[i-1].path, s.files[i-1].header.Epoch)
 		}
 	}
@@ -366,7 +368,10 @@ func (p *SalvagePlan) change(c fileChange, content []byte) SalvagedFile {
 
 // seeFiles records the state of the files that a plan depends on.
 func seeFiles(dir string, s *logScan) ([]seenFile, error) {
-	paths := []string{filepath.Join(dir, formatName), filepath.Join(dir, checkpointName), filepath.Join(s.dir, commitlog.FirstName), filepath.Join(s.dir, syncedName)}
+	paths := []string{
+		filepath.Join(dir, formatName), filepath.Join(dir, checkpointName),
+		filepath.Join(s.dir, commitlog.FirstName), filepath.Join(s.dir, syncedName),
+	}
 	r := commitlog.Recovery{}
 	c := commitlog.Log{Dir: s.dir}
 	if err := c.List(&r); err != nil && !errors.Is(err, fs.ErrNotExist) {

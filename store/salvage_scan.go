@@ -299,5 +299,6 @@ func lockExisting(dir string) (release func() error, err error) {
 }
 
 func inUse(dir string) error {
-	return fmt.Errorf("store: directory %s is in use by an open store or another inspect; stop its broker, or inspect a copy taken while it was stopped: %w", dir, ErrInUse)
+	return fmt.Errorf("store: directory %s is in use by an open store or another inspect; "+
+		"stop its broker, or inspect a copy taken while it was stopped: %w", dir, ErrInUse)
 }

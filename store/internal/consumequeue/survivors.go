@@ -354,9 +354,10 @@ func (q *Queue) PinFrom(x *Extents, from int64) (int64, error) {
 	var oldest int64
 	q.Mu.Lock()
 	p := q.sparseLocked()
+	hasCopiesInRange := len(p.List) > 0 && p.List[len(p.List)-1].Offset >= from
 	// A replay may find copies before the queue's first ordinary record. Until then they are unreadable, and no rule
 	// can determine whether they are needed.
-	if c := q.sparse.Load(); c != nil && (p.Keyed || q.maxLocked() == 0 || len(p.List) > 0 && p.List[len(p.List)-1].Offset >= from) {
+	if c := q.sparse.Load(); c != nil && (p.Keyed || q.maxLocked() == 0 || hasCopiesInRange) {
 		oldest = c.oldest
 	}
 	q.Mu.Unlock()
