@@ -67,7 +67,8 @@ func (e *exporter) run(ctx context.Context) error {
 	e.began, e.readers = time.Now(), make(map[string][]*reader)
 	selected := setOf(e.Topics)
 	for _, topic := range e.source.topicNames() {
-		if len(e.Topics) == 0 && message.IsRetryTopic(topic) || len(e.Topics) > 0 && !selected[topic] || !e.source.checkReadable(ctx, e.tally, topic) {
+		wanted := selected[topic] || len(e.Topics) == 0 && !message.IsRetryTopic(topic)
+		if !wanted || !e.source.checkReadable(ctx, e.tally, topic) {
 			continue
 		}
 		if err := e.source.checkPresent(ctx, topic); err != nil {
@@ -142,7 +143,10 @@ func (e *exporter) write(rec record, readers []*reader, slot int, due time.Time)
 		return Count{Source: 1}, nil
 	}
 	q := readers[slot].queue
-	l.Broker, l.Queue, l.Slot, l.Slots, l.Compacted, l.DeliverAt.Time = q.name, &q.id, slot, len(readers), q.compacted(), due.UTC()
+	l.Broker, l.Queue = q.name, &q.id
+	l.Slot, l.Slots = slot, len(readers)
+	l.Compacted = q.compacted()
+	l.DeliverAt.Time = due.UTC()
 	if due.IsZero() {
 		l.Offset = &rec.offset
 	}

@@ -17,8 +17,12 @@ type gaps struct {
 func (s *stream) lacks(rec record, o origin) bool {
 	all := s.gaps.ranges
 	i := sort.Search(len(all), func(i int) bool { return all[i][1] > rec.offset })
-	return i < len(all) && all[i][0] <= rec.offset && s.copied.covers(rec.sample()) && !s.from.compacted() && !s.to.compacted() &&
-		!(s.gaps.plainOnly && (rec.isTimer(o) || o != origin{}))
+	inGap := i < len(all) && all[i][0] <= rec.offset && s.copied.covers(rec.sample())
+	if !inGap || s.from.compacted() || s.to.compacted() {
+		return false
+	}
+	isPlain := !rec.isTimer(o) && o == origin{}
+	return isPlain || !s.gaps.plainOnly
 }
 
 // fill copies a record of a gap. The copy is out of order, so it is known by its ID, as a timer is.

@@ -54,7 +54,8 @@ func (s *site) connect(ctx context.Context) error {
 // RocketMQ may register a change one period late.
 func (b *broker) verify(ctx context.Context) error {
 	q := protocol.QueryDataVersionRequest{Cluster: b.cluster, BrokerName: b.name, Addr: b.addr}
-	if ok, err := b.client.IsRegistered(ctx, q, b.cfg.Timeout, b.duration("registerNameServerPeriod", time.Millisecond), b.registeredVersion); ok || err != nil {
+	period := b.duration("registerNameServerPeriod", time.Millisecond)
+	if ok, err := b.client.IsRegistered(ctx, q, b.cfg.Timeout, period, b.registeredVersion); ok || err != nil {
 		return err
 	}
 	return b.misdirected(fmt.Sprintf("a broker of that name whose registration the %s's name servers do not have", b.role))

@@ -142,7 +142,8 @@ func (v *inventory) content(body, properties []byte) uint64 {
 		if name == message.PropKeys {
 			value = strings.Join(splitKeys(value), " ")
 		}
-		if value != "" && (name == message.PropKeys || name == message.PropTags || name == message.PropShardingKey || !message.IsReserved(name)) {
+		setByUser := name == message.PropKeys || name == message.PropTags || name == message.PropShardingKey || !message.IsReserved(name)
+		if value != "" && setByUser {
 			sum += maphash.Comparable(v.seeds[1], [2]string{name, value})
 		}
 	}

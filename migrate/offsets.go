@@ -66,7 +66,12 @@ func (p *placement) add(rec record, u *unfinished, open bool) {
 	if p.first == nil {
 		p.first = new(e)
 	}
-	if p.closed = p.closed || len(p.entries) == protocol.MaxBatchAcks || !p.to.current && (u == nil || !p.mayRetry()); p.closed {
+	if !p.closed {
+		isFull := len(p.entries) == protocol.MaxBatchAcks
+		canHold := p.to.current || u != nil && p.mayRetry()
+		p.closed = isFull || !canHold
+	}
+	if p.closed {
 		if e.failed {
 			p.forgotten++
 		}
@@ -84,8 +89,12 @@ func (p *placement) add(rec record, u *unfinished, open bool) {
 func (p *placement) mayRetry() bool {
 	c := p.to.topics[p.to.topic]
 	_, hasPop := p.to.settings["reviveQueueNum"]
-	return p.to.apache && (!p.popped || hasPop) && p.config.RetryQueues > 0 && !message.IsLightQueue(p.to.topic) &&
-		!p.config.ConsumeMessageOrderly && !c.Order && c.Attributes.Map()[attrType] != "FIFO"
+	hasRetryTopic := p.to.apache && (!p.popped || hasPop) && p.config.RetryQueues > 0
+	if !hasRetryTopic || message.IsLightQueue(p.to.topic) {
+		return false
+	}
+	ordered := p.config.ConsumeMessageOrderly || c.Order || c.Attributes.Map()[attrType] == "FIFO"
+	return !ordered
 }
 
 // placeGroups reads the target queues, counts the copies and commits the offsets. It returns the queues by topic.
@@ -132,9 +141,9 @@ func (m *migration) reportGroups(all []*placement) {
 		}
 		m.countGroup(p.name, 0, p.remaining+p.repeats)
 		sum := sums[p.name]
-		sum.repeats = sum.repeats + p.repeats
-		sum.forgotten = sum.forgotten + p.forgotten
-		sum.extra = sum.extra + p.extra
+		sum.repeats += p.repeats
+		sum.forgotten += p.forgotten
+		sum.extra += p.extra
 		sum.reset, sum.ahead = sum.reset+p.reset, sum.ahead+p.ahead
 		for _, e := range p.entries[p.inWindow:] {
 			if e.failed {

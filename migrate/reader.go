@@ -261,8 +261,7 @@ func merge(ctx context.Context, readers []*reader, f func(i int, rec record) err
 			if err != nil {
 				return err
 			}
-			if rec.View != nil && (from < 0 || rec.StoreTime() < oldest.StoreTime() ||
-				rec.StoreTime() == oldest.StoreTime() && r.broker == readers[from].broker && rec.Position() < oldest.Position()) {
+			if rec.View != nil && (from < 0 || storedBefore(rec.View, oldest.View, r.broker == readers[from].broker)) {
 				oldest, from = rec, i
 			}
 		}
@@ -274,4 +273,12 @@ func merge(ctx context.Context, readers []*reader, f func(i int, rec record) err
 		}
 		readers[from].pop()
 	}
+}
+
+// storedBefore orders records by store time, and then by position if they are in the same log.
+func storedBefore(a, b message.View, sameLog bool) bool {
+	if a.StoreTime() != b.StoreTime() {
+		return a.StoreTime() < b.StoreTime()
+	}
+	return sameLog && a.Position() < b.Position()
 }

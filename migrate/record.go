@@ -198,7 +198,11 @@ func (r record) origin() (o origin) {
 		_, err := hex.Decode(o.timer[:], []byte(text))
 		ok = err == nil
 	} else {
-		o.token, o.queue, o.offset, o.stored, o.light = next(), int(number(10)), number(10), number(10), next()
+		o.token = next()
+		o.queue = int(number(10))
+		o.offset = number(10)
+		o.stored = number(10)
+		o.light = next()
 		o.broker, ok = text, ok && o.token != ""
 	}
 	if !ok {

@@ -117,7 +117,8 @@ func (m *migration) choose(ctx context.Context) error {
 	}
 	for _, topic := range all {
 		owner, internal := groupOf(topic)
-		if _, _, pop := m.popRetriesIn(topic); pop || m.isTargets(topic) || len(m.Topics) > 0 && !selected[topic] && (!internal || m.groups[owner] == nil) {
+		wanted := len(m.Topics) == 0 || selected[topic] || internal && m.groups[owner] != nil
+		if _, _, pop := m.popRetriesIn(topic); pop || m.isTargets(topic) || !wanted {
 			continue
 		}
 		if err := m.target.checkNewName(topic); err != nil {

@@ -143,7 +143,8 @@ func (s *stream) outgoing(ctx context.Context, rec record) (out outgoing, light 
 	}
 	light, err = s.leaveDeleted(ctx, rec, &out)
 	lmq, dispatch := s.to.settings["enableLmq"], s.to.settings["enableMultiDispatch"]
-	if light != "" && (lmq == "false" || s.to.apache && (lmq != "true" || dispatch != "true")) {
+	lightQueuesOff := lmq == "false" || s.to.apache && (lmq != "true" || dispatch != "true")
+	if light != "" && lightQueuesOff {
 		s.miss("the light queues of topic %s: %s needs enableLmq and enableMultiDispatch", rec.topic, s.to.name)
 	}
 	return out, light, err

@@ -55,9 +55,9 @@ func (t *tally) advance(n int64) {
 }
 
 func (c *Count) add(o Count) {
-	c.Source = c.Source + o.Source
-	c.Target = c.Target + o.Target
-	c.Copied = c.Copied + o.Copied
+	c.Source += o.Source
+	c.Target += o.Target
+	c.Copied += o.Copied
 }
 
 func (t *tally) count(topic string, messages, scheduled Count) {

@@ -37,7 +37,8 @@ func isCompacted(c protocol.TopicConfig) bool {
 func (s *site) withAnyType(c protocol.TopicConfig) protocol.TopicConfig {
 	attributes := make(map[string]string)
 	maps.Copy(attributes, c.Attributes.Map())
-	if kind := attributes[attrType]; s.brokers[0].apache && s.brokers[0].isVersion5() && !message.HoldsCopies(c.Name) && (kind == "" || kind == "UNSPECIFIED") {
+	untyped := attributes[attrType] == "" || attributes[attrType] == "UNSPECIFIED"
+	if s.brokers[0].apache && s.brokers[0].isVersion5() && !message.HoldsCopies(c.Name) && untyped {
 		attributes[attrType] = typeMixed
 		c.Attributes = protocol.AttributesOf(attributes)
 	}
@@ -85,15 +86,16 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 		}
 		added, had := make(map[string]string), have.Attributes.Map()
 		maps.Copy(added, like.Attributes.Map())
-		if own, other := added[attrType], had[attrType]; own != "" && other != "" && own != other && own != typeMixed && (other != typeMixed || own == "LITE") {
-			t.warn("topic %s has the message type %s at the source and %s at the target, whose gRPC endpoint may refuse its clients: change the type", like.Name, own, other)
+		if own, other := added[attrType], had[attrType]; typesConflict(own, other) {
+			t.warn("topic %s has the message type %s at the source and %s at the target, whose gRPC endpoint may refuse its clients: change the type",
+				like.Name, own, other)
 		}
 		for name := range added {
 			if _, set := had[name]; set || exists && (name == attrCleanup || name == attrQueueType) { // these are fixed at creation
 				delete(added, name)
 			}
 		}
-		if mixed := b.settings["enableMixedMessageType"]; added[attrType] == typeMixed && (mixed == "false" || b.apache && b.isVersion5() && mixed != "true") {
+		if added[attrType] == typeMixed && b.refusesMixedType() {
 			delete(added, attrType)
 			t.warn("topic %s: the target's proxy will accept only normal messages; "+
 				"for other types, give the topic a type, or set enableMixedMessageType=true at the brokers (RocketMQ 5.1.4 or later) and run again", like.Name)
@@ -113,6 +115,19 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 		}
 	}
 	return nil
+}
+
+// typesConflict reports whether a topic's message type at the target may refuse the source's clients.
+func typesConflict(source, target string) bool {
+	if source == "" || target == "" || source == target || source == typeMixed {
+		return false
+	}
+	return target != typeMixed || source == "LITE"
+}
+
+func (b *broker) refusesMixedType() bool {
+	enabled := b.settings["enableMixedMessageType"]
+	return enabled == "false" || b.apache && b.isVersion5() && enabled != "true"
 }
 
 // putTopic creates or updates a topic, with as many of the added attributes as the broker has.
@@ -200,8 +215,8 @@ func (m *migration) layOut(ctx context.Context, topic string) error {
 	for _, b := range m.source.brokers {
 		c, ok := b.topics[topic]
 		perBroker = append(perBroker, c.ReadQueues)
-		n = n + c.ReadQueues
-		writable = writable + c.WriteQueues
+		n += c.ReadQueues
+		writable += c.WriteQueues
 		if ok && like.Name == "" {
 			like = c
 			if !b.apache || !b.isVersion5() {
@@ -266,7 +281,9 @@ func (m *migration) warnOfHashes() {
 		fifo := kind == "FIFO" || slices.ContainsFunc(s.marks, func(k *mark) bool { return k.config.ConsumeMessageOrderly })
 		parent := kind == "LITE" || slices.ContainsFunc(sortedKeys(s.lightNames), lite.IsQueue)
 		backlog := len(s.marks) == 0 && s.read > 0 || slices.ContainsFunc(s.marks, func(k *mark) bool { return k.remaining > 0 })
-		if backlog && (parent && len(m.target.brokers) > 1 || !parent && fifo && len(m.streams[s.from.topic]) > 1) {
+		hashesToBroker := parent && len(m.target.brokers) > 1
+		hashesToQueue := !parent && fifo && len(m.streams[s.from.topic]) > 1
+		if backlog && (hashesToBroker || hashesToQueue) {
 			m.warn("topic %s has a backlog, and the gRPC endpoints of the two sides may send a message group or lite topic to different queues: "+
 				"consume the backlog before gRPC producers send, unless the PocketMQ side runs with -grpc-jump-hash", s.from.topic)
 		}

@@ -41,9 +41,9 @@ func newWriter(t *tally, dryRun bool) *writer {
 
 // add does not retain out.
 func (w *writer) add(ctx context.Context, to queue, out outgoing) error {
-	out.alone = out.alone || w.dryRun && to.compacted() || message.IsRetryTopic(to.topic) || len(out.properties) > message.MaxPropertiesLength
-	if out.alone || to != w.to || out.born != w.head.born && !to.current || out.sysFlag != w.head.sysFlag || out.attempts != w.head.attempts ||
-		len(w.lines) == batchMessages || len(w.batch)+len(out.body)+len(out.properties) > min(batchBytes, to.maxBody()/2) {
+	needsKeyCheck := w.dryRun && to.compacted() // see sendOne
+	out.alone = out.alone || needsKeyCheck || message.IsRetryTopic(to.topic) || len(out.properties) > message.MaxPropertiesLength
+	if out.alone || !w.matchesBatch(to, &out) || !w.hasRoom(to, &out) {
 		if err := w.flush(ctx); err != nil {
 			return err
 		}
@@ -52,11 +52,23 @@ func (w *writer) add(ctx context.Context, to queue, out outgoing) error {
 		return w.sendOne(ctx, to, out)
 	}
 	start := len(w.batch)
-	w.to, w.head, w.batch, w.lines = to, out, message.AppendBatch(w.batch, out.flag, out.body, out.properties), append(w.lines, out.line)
+	w.to, w.head = to, out
+	w.batch = message.AppendBatch(w.batch, out.flag, out.body, out.properties)
+	w.lines = append(w.lines, out.line)
 	if to.current {
 		binary.BigEndian.PutUint64(w.batch[start+4:], uint64(out.born)) // see protocol.SendMessageRequest.Batch
 	}
 	return nil
+}
+
+// matchesBatch reports whether a message has the queue and the fields that the batch shares.
+func (w *writer) matchesBatch(to queue, out *outgoing) bool {
+	keepsBornTime := out.born == w.head.born || to.current
+	return to == w.to && keepsBornTime && out.sysFlag == w.head.sysFlag && out.attempts == w.head.attempts
+}
+
+func (w *writer) hasRoom(to queue, out *outgoing) bool {
+	return len(w.lines) < batchMessages && len(w.batch)+len(out.body)+len(out.properties) <= min(batchBytes, to.maxBody()/2)
 }
 
 func (w *writer) flush(ctx context.Context) error {
