@@ -13,7 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// The system topics in which RocketMQ keeps what is pending, and the groups that work them off.
+// The system topics in which RocketMQ keeps what is pending, and the groups that process them.
 const (
 	wheelTopic       = "rmq_sys_wheel_timer"
 	halfTopic        = "RMQ_SYS_TRANS_HALF_TOPIC"
@@ -77,7 +77,7 @@ func (b *broker) wheelTimers(ctx context.Context, f func(scheduled) error) error
 	return nil
 }
 
-// scanPending calls f for the records of a system queue that a system group has not worked off.
+// scanPending calls f for the records of a system queue that a system group has not processed.
 func (q queue) scanPending(ctx context.Context, group string, f func(record) error) error {
 	at, err := q.committed(ctx, group)
 	if err != nil {
@@ -111,8 +111,8 @@ func (b *broker) halfMessages(ctx context.Context, f func(topic, id, producers s
 }
 
 // popRetryTopic returns where RocketMQ keeps the POP retries of a group. Java: KeyBuilder.
-func (s *site) popRetryTopic(group, topic string) string {
-	return message.RetryTopic(group) + "_" + s.ns.Wrap(topic)
+func (cl *cluster) popRetryTopic(group, topic string) string {
+	return message.RetryTopic(group) + "_" + cl.ns.Wrap(topic)
 }
 
 // popRetriesIn reports whether a source topic holds POP retries, and whose.
@@ -156,7 +156,7 @@ type delivery struct {
 // deliveries holds the POP deliveries of a broker; nil for those that have ended.
 type deliveries map[delivery]*unfinished
 
-// add applies a checkpoint or an acknowledgement. revived is set if the broker has worked it off.
+// add applies a checkpoint or an acknowledgement. revived is set if the broker has processed it.
 func (all deliveries) add(rec record, revived bool) error {
 	var r reviveRecord
 	if err := json.Unmarshal(rec.Body(), &r); err != nil {
@@ -202,7 +202,7 @@ func (b *broker) invisible(ctx context.Context, f func(group string, q message.Q
 	}
 	all := make(deliveries)
 	since := time.Now().Add(-maxLateness)
-	revive := revivePrefix + b.cluster
+	revive := revivePrefix + b.clusterName
 	if err := (queue{b, wheelTopic, 0}).scan(ctx, 0, func(rec record) error {
 		if rec.property(message.PropRealTopic) != revive || wheelDue(rec) < since.UnixMilli() {
 			return nil
@@ -213,7 +213,7 @@ func (b *broker) invisible(ctx context.Context, f func(group string, q message.Q
 	}
 	for id := range queues {
 		q := queue{b, revive, id}
-		revived, err := q.committed(ctx, reviveGroup) // the last record that was worked off
+		revived, err := q.committed(ctx, reviveGroup) // the last record that was processed
 		if err != nil {
 			return err
 		}

@@ -12,22 +12,22 @@ import (
 )
 
 const (
-	// settleTime is the pause before a run starts over. It is also all the time that a broker which
+	// restartDelay is the pause before a run starts over. It is also all the time that a broker which
 	// reports no positions gets to make a send with an unknown outcome readable.
-	settleTime = time.Second
-	settlePoll = 20 * time.Millisecond
+	restartDelay = time.Second
+	readablePoll = 20 * time.Millisecond
 )
 
-// settle waits until what the brokers have accepted so far is readable. That includes the sends of
+// awaitReadable waits until what the brokers have accepted so far is readable. That includes the sends of
 // an earlier run that timed out or was killed, which this run would otherwise repeat.
-func (s *site) settle(ctx context.Context) error {
-	if s.brokers[0].apache {
-		return node.Sleep(ctx, settleTime)
+func (cl *cluster) awaitReadable(ctx context.Context) error {
+	if cl.brokers[0].apache {
+		return node.Sleep(ctx, restartDelay)
 	}
-	return each(ctx, s.brokers, (*broker).settle)
+	return each(ctx, cl.brokers, (*broker).awaitReadable)
 }
 
-func (b *broker) settle(ctx context.Context) error {
+func (b *broker) awaitReadable(ctx context.Context) error {
 	for accepted, since := int64(math.MaxInt64), time.Now(); ; {
 		info, err := call(ctx, b, &protocol.GetRuntimeInfoRequest{})
 		if err != nil {
@@ -38,11 +38,11 @@ func (b *broker) settle(ctx context.Context) error {
 		if accepted = min(accepted, assigned); dispatched >= accepted {
 			return nil
 		}
-		if time.Since(since) > patience {
+		if time.Since(since) > stallTimeout {
 			return fmt.Errorf("%s broker %s: %w: earlier sends are not readable after %v; check its disk and its slaves",
-				b.role, b.name, protocol.ErrTimeout, patience)
+				b.role, b.name, protocol.ErrTimeout, stallTimeout)
 		}
-		if err := node.Sleep(ctx, settlePoll); err != nil {
+		if err := node.Sleep(ctx, readablePoll); err != nil {
 			return err
 		}
 	}

@@ -22,15 +22,15 @@ import (
 // one bundle. A bundle has a random key and never changes, so that concurrent runs lose nothing.
 // Older releases stored a JSON list of checkpoints under each topic's name.
 const (
-	checkpointSpace = "POCKETMQ_MIGRATE"
-	bundlePrefix    = "#" // no topic name has it
+	checkpointNamespace = "POCKETMQ_MIGRATE"
+	bundlePrefix        = "#" // no topic name has it
 )
 
-// checkpoint is the last copy of a stream.
+// checkpoint is the last copy of a source queue.
 type checkpoint struct {
 	Token, From, To    string // From and To are broker groups
 	FromQueue, ToQueue int
-	Copied             frontier
+	Copied             watermark
 	End                int64 // of the target queue
 	// Passed has, by group, the target offset below which runs have skipped finished messages.
 	Passed map[string]int64 `json:",omitempty"`
@@ -45,9 +45,9 @@ type revision struct {
 	Streams []checkpoint
 }
 
-// checkpoints is what the name servers of a site have.
+// checkpoints is what the name servers of a cluster have.
 type checkpoints struct {
-	*site
+	*cluster
 	latest  bundle
 	bundles map[string]bundle // by key
 }
@@ -55,21 +55,21 @@ type checkpoints struct {
 // of returns the checkpoints of a topic.
 func (c *checkpoints) of(topic string) []checkpoint { return c.latest[c.ns.Wrap(topic)].Streams }
 
-func (s *site) readCheckpoints(ctx context.Context) (*checkpoints, error) {
-	c := &checkpoints{s, make(bundle), make(map[string]bundle)}
-	if err := s.listKV(ctx, checkpointSpace, c.add); err != nil {
-		return nil, s.errorf("%s: read the checkpoints: %w", s.role, err)
+func (cl *cluster) readCheckpoints(ctx context.Context) (*checkpoints, error) {
+	c := &checkpoints{cl, make(bundle), make(map[string]bundle)}
+	if err := cl.listKV(ctx, checkpointNamespace, c.add); err != nil {
+		return nil, cl.errorf("%s: read the checkpoints: %w", cl.role, err)
 	}
 	return c, nil
 }
 
 // listKV calls f for the entries of each name server, one call at a time. One server must respond.
-func (s *site) listKV(ctx context.Context, namespace string, f func(key, value string)) error {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+func (cl *cluster) listKV(ctx context.Context, namespace string, f func(key, value string)) error {
+	ctx, cancel := context.WithTimeout(ctx, cl.cfg.Timeout)
 	defer cancel()
 	var mu sync.Mutex // guards f and responded
 	responded := false
-	err := s.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
+	err := cl.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
 		r, err := protocol.Call(ctx, conn, &protocol.ListKVConfigRequest{Namespace: namespace})
 		mu.Lock()
 		defer mu.Unlock()
@@ -88,8 +88,8 @@ func (s *site) listKV(ctx context.Context, namespace string, f func(key, value s
 }
 
 // deleteKV deletes an entry where it can. A later run deletes what is left.
-func (s *site) deleteKV(ctx context.Context, namespace, key string) {
-	_ = s.client.TellNameServers(ctx, &protocol.DeleteKVConfigRequest{Namespace: namespace, Key: key})
+func (cl *cluster) deleteKV(ctx context.Context, namespace, key string) {
+	_ = cl.client.TellNameServers(ctx, &protocol.DeleteKVConfigRequest{Namespace: namespace, Key: key})
 }
 
 // add skips an entry that it cannot read. The copies themselves then decide.
@@ -133,11 +133,11 @@ func (c *checkpoints) save(ctx context.Context, changed bundle) error {
 	if err != nil {
 		return err
 	}
-	if err := c.putKV(ctx, checkpointSpace, bundlePrefix+rand.Text(), base64.StdEncoding.EncodeToString(packed)); err != nil {
+	if err := c.putKV(ctx, checkpointNamespace, bundlePrefix+rand.Text(), base64.StdEncoding.EncodeToString(packed)); err != nil {
 		return err
 	}
 	for _, key := range replaced {
-		c.deleteKV(ctx, checkpointSpace, key)
+		c.deleteKV(ctx, checkpointNamespace, key)
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (m *migration) saveCheckpoints(ctx context.Context) error {
 	changed := make(bundle)
 	for _, topic := range m.topics {
 		old := saved.latest[m.target.ns.Wrap(topic)]
-		if list := withStreams(old.Streams, m.streams[topic]); !reflect.DeepEqual(list, old.Streams) {
+		if list := updatedCheckpoints(old.Streams, m.copiers[topic]); !reflect.DeepEqual(list, old.Streams) {
 			changed[m.target.ns.Wrap(topic)] = revision{old.Number + 1, list}
 		}
 	}
@@ -163,13 +163,13 @@ func (m *migration) saveCheckpoints(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// withStreams returns a topic's checkpoints after a run.
-func withStreams(old []checkpoint, streams []*stream) []checkpoint {
+// updatedCheckpoints returns a topic's checkpoints after a run.
+func updatedCheckpoints(old []checkpoint, copiers []*queueCopier) []checkpoint {
 	list := slices.Clone(old)
-	for _, s := range streams {
-		c := checkpoint{s.token, s.from.name, s.to.name, s.from.id, s.to.id, s.copied.frontier, s.copiesEnd, nil}
-		if len(s.passed) > 0 { // an empty map is read back as nil
-			c.Passed = s.passed
+	for _, qc := range copiers {
+		c := checkpoint{qc.token, qc.from.name, qc.to.name, qc.from.id, qc.to.id, qc.copied.watermark, qc.copiesEnd, nil}
+		if len(qc.skippedBelow) > 0 { // an empty map is read back as nil
+			c.Passed = qc.skippedBelow
 		}
 		switch i := slices.IndexFunc(list, func(o checkpoint) bool { return o.To == c.To && o.ToQueue == c.ToQueue }); {
 		case c.End > 0 && i >= 0:

@@ -22,9 +22,9 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// site is one of the two clusters. Names in this package have no namespace, and requests add it.
-// A namespace transport would not tell whose messages RocketMQ's system topics hold.
-type site struct {
+// cluster is one of the two clusters. Names in this package have no namespace, and requests add it.
+// A namespace transport would not show whose messages RocketMQ's system topics hold.
+type cluster struct {
 	role   string // "source" or "target"
 	cfg    pocketmq.AdminConfig
 	ns     namespace.Name
@@ -38,126 +38,126 @@ type site struct {
 
 // broker is the master of a broker group, with its tables at the time of load.
 type broker struct {
-	*site
-	name, cluster, addr string
+	*cluster
+	name, clusterName, addr string
 
-	settings    map[string]string
-	process     string // identifies the running broker, whichever address leads to it
-	apache      bool
-	current     bool                            // a PocketMQ broker that lists what is pending, stores windows, and takes born times in a batch
-	topics      map[string]protocol.TopicConfig // those of users
-	otherTopics map[string]int                  // the read queues of the rest, by their names on the wire
+	settings        map[string]string
+	process         string // identifies the running broker, whichever address leads to it
+	apache          bool
+	hasMigrationAPI bool                            // a PocketMQ broker that lists what is pending, stores windows, and takes born times in a batch
+	topics          map[string]protocol.TopicConfig // those of users
+	otherTopics     map[string]int                  // the read queues of the rest, by their names on the wire
 }
 
 // open contacts no server.
-func open(role string, cfg pocketmq.AdminConfig) (*site, error) {
+func open(role string, cfg pocketmq.AdminConfig) (*cluster, error) {
 	if _, err := pocketmq.NewAdmin(cfg); err != nil { // it starts nothing
-		return nil, siteError{fmt.Errorf("%s: %w", role, err), role}
+		return nil, clusterError{fmt.Errorf("%s: %w", role, err), role}
 	}
 	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
-	s := &site{role: role, cfg: cfg, ns: namespace.Name(cfg.Namespace), log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), codec: message.NewCodec()}
-	s.client = s.newClient()
-	return s, nil
+	cl := &cluster{role: role, cfg: cfg, ns: namespace.Name(cfg.Namespace), log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), codec: message.NewCodec()}
+	cl.client = cl.newClient()
+	return cl, nil
 }
 
-func (s *site) newClient() *client.Client {
+func (cl *cluster) newClient() *client.Client {
 	return client.New(client.Config{
-		Node: "pocketmq-migrate", Transport: access.Transport(s.cfg.Transport, s.cfg.Credentials, nil), Logger: s.log,
-		NameServers: strings.Fields(strings.NewReplacer(";", " ", ",", " ").Replace(strings.Join(s.cfg.NameServers, " "))),
+		Node: "pocketmq-migrate", Transport: access.Transport(cl.cfg.Transport, cl.cfg.Credentials, nil), Logger: cl.log,
+		NameServers: strings.Fields(strings.NewReplacer(";", " ", ",", " ").Replace(strings.Join(cl.cfg.NameServers, " "))),
 	})
 }
 
 // reconnect closes all connections. No request may be running.
-func (s *site) reconnect() {
-	_ = s.client.Close() // nothing is buffered
-	s.client = s.newClient()
+func (cl *cluster) reconnect() {
+	_ = cl.client.Close() // nothing is buffered
+	cl.client = cl.newClient()
 }
 
-func (s *site) close() {
-	_ = s.client.Close() // nothing is buffered
-	s.codec.Close()
+func (cl *cluster) close() {
+	_ = cl.client.Close() // nothing is buffered
+	cl.codec.Close()
 }
 
 // load finds the masters and reads their settings and topics.
-func (s *site) load(ctx context.Context) error {
-	lookup, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+func (cl *cluster) load(ctx context.Context) error {
+	lookup, cancel := context.WithTimeout(ctx, cl.cfg.Timeout)
 	defer cancel()
-	groups, err := s.client.ClusterInfo(lookup)
+	groups, err := cl.client.ClusterInfo(lookup)
 	if err != nil {
-		return s.errorf("%s: %w", s.role, err)
+		return cl.errorf("%s: %w", cl.role, err)
 	}
 	var brokers []*broker
 	for _, g := range groups {
 		switch addr := g.Addrs[protocol.MasterID]; {
-		case s.cfg.Cluster != "" && g.Cluster != s.cfg.Cluster:
+		case cl.cfg.Cluster != "" && g.Cluster != cl.cfg.Cluster:
 		case addr == "":
-			return s.noMaster(g.BrokerName)
-		case len(brokers) > 0 && brokers[0].cluster != g.Cluster && s.role == "target":
-			return fmt.Errorf("%w: the target has the clusters %s and %s; choose one", protocol.ErrInvalidConfig, brokers[0].cluster, g.Cluster)
+			return cl.noMaster(g.BrokerName)
+		case len(brokers) > 0 && brokers[0].clusterName != g.Cluster && cl.role == "target":
+			return fmt.Errorf("%w: the target has the clusters %s and %s; choose one", protocol.ErrInvalidConfig, brokers[0].clusterName, g.Cluster)
 		default:
-			brokers = append(brokers, &broker{site: s, name: g.BrokerName, cluster: g.Cluster, addr: addr})
+			brokers = append(brokers, &broker{cluster: cl, name: g.BrokerName, clusterName: g.Cluster, addr: addr})
 		}
 	}
-	for _, old := range s.brokers {
+	for _, old := range cl.brokers {
 		if !slices.ContainsFunc(brokers, func(b *broker) bool { return b.name == old.name }) {
-			return s.noMaster(old.name)
+			return cl.noMaster(old.name)
 		}
 	}
 	if len(brokers) == 0 {
-		return fmt.Errorf("%s: %w: no broker%s is registered", s.role, protocol.ErrNoRoute, strings.TrimSuffix(" of cluster "+s.cfg.Cluster, " of cluster "))
+		return fmt.Errorf("%s: %w: no broker%s is registered", cl.role, protocol.ErrNoRoute, strings.TrimSuffix(" of cluster "+cl.cfg.Cluster, " of cluster "))
 	}
-	s.brokers = brokers
+	cl.brokers = brokers
 	if err := each(ctx, brokers, (*broker).load); err != nil {
 		return err
 	}
 	for _, b := range brokers {
 		if down, _, _ := strings.Cut(b.settings["brokerGroupsWithoutMaster"], ";"); down != "" {
-			return protocol.Tagged(fmt.Sprintf("%s: broker group %s has no master; start it", s.role, down), protocol.ErrNotMaster)
+			return protocol.Tagged(fmt.Sprintf("%s: broker group %s has no master; start it", cl.role, down), protocol.ErrNotMaster)
 		}
 	}
-	s.loaded = true
+	cl.loaded = true
 	return nil
 }
 
-func (s *site) noMaster(group string) error {
+func (cl *cluster) noMaster(group string) error {
 	return protocol.Tagged(fmt.Sprintf("%s: broker group %s has no master; start it, or use pocketmq broker remove if it is gone for good",
-		s.role, group), protocol.ErrNotMaster)
+		cl.role, group), protocol.ErrNotMaster)
 }
 
 // checkPresent fails if a broker group that may have the topic is down. Only PocketMQ's name servers know that.
-func (s *site) checkPresent(ctx context.Context, topic string) error {
-	return s.checkBrokersOf(ctx, s.ns.Wrap(topic))
+func (cl *cluster) checkPresent(ctx context.Context, topic string) error {
+	return cl.checkBrokersOf(ctx, cl.ns.Wrap(topic))
 }
 
-func (s *site) checkBrokersOf(ctx context.Context, wireTopic string) error {
-	if s.brokers[0].apache {
+func (cl *cluster) checkBrokersOf(ctx context.Context, wireTopic string) error {
+	if cl.brokers[0].apache {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, cl.cfg.Timeout)
 	defer cancel()
-	absent, err := s.client.PossiblyAbsent(ctx, wireTopic)
+	absent, err := cl.client.PossiblyAbsent(ctx, wireTopic)
 	if err != nil {
-		return s.errorf("%s: %w", s.role, err)
+		return cl.errorf("%s: %w", cl.role, err)
 	}
 	for _, name := range absent {
-		if s.broker(name) == nil {
-			return s.noMaster(name)
+		if cl.broker(name) == nil {
+			return cl.noMaster(name)
 		}
 	}
 	return nil
 }
 
-func (s *site) broker(name string) *broker {
-	if i := slices.IndexFunc(s.brokers, func(b *broker) bool { return b.name == name }); i >= 0 {
-		return s.brokers[i]
+func (cl *cluster) broker(name string) *broker {
+	if i := slices.IndexFunc(cl.brokers, func(b *broker) bool { return b.name == name }); i >= 0 {
+		return cl.brokers[i]
 	}
 	return nil
 }
 
 // topicNames returns the topics of all brokers, sorted.
-func (s *site) topicNames() []string {
+func (cl *cluster) topicNames() []string {
 	names := make(map[string]bool)
-	for _, b := range s.brokers {
+	for _, b := range cl.brokers {
 		for name := range b.topics {
 			names[name] = true
 		}
@@ -166,8 +166,8 @@ func (s *site) topicNames() []string {
 }
 
 // queues returns the readable queues of a topic in the order in which producers number them.
-func (s *site) queues(topic string) (all []queue) {
-	for _, b := range s.brokers {
+func (cl *cluster) queues(topic string) (all []queue) {
+	for _, b := range cl.brokers {
 		for id := range b.topics[topic].ReadQueues {
 			all = append(all, queue{b, topic, id})
 		}
@@ -175,15 +175,15 @@ func (s *site) queues(topic string) (all []queue) {
 	return all
 }
 
-// queue returns a queue, if the site has it.
-func (s *site) queue(brokerName, topic string, id int) (_ queue, ok bool) {
-	b := s.broker(brokerName)
+// queue returns a queue, if the cluster has it.
+func (cl *cluster) queue(brokerName, topic string, id int) (_ queue, ok bool) {
+	b := cl.broker(brokerName)
 	return queue{b, topic, id}, b != nil && id >= 0 && id < b.topics[topic].ReadQueues
 }
 
 // putKV stores a value at every name server.
-func (s *site) putKV(ctx context.Context, namespace, key, value string) error {
-	return s.client.TellNameServers(ctx, &protocol.PutKVConfigRequest{Namespace: namespace, Key: key, Value: value})
+func (cl *cluster) putKV(ctx context.Context, namespace, key, value string) error {
+	return cl.client.TellNameServers(ctx, &protocol.PutKVConfigRequest{Namespace: namespace, Key: key, Value: value})
 }
 
 func (b *broker) load(ctx context.Context) error {
@@ -197,7 +197,7 @@ func (b *broker) load(ctx context.Context) error {
 	}
 	if !b.apache {
 		_, err := call(ctx, b, &protocol.ListUnfinishedRequest{Group: message.ToolsGroup, Topic: message.AutoCreateTopic})
-		b.current = err == nil
+		b.hasMigrationAPI = err == nil
 		if err != nil && !errors.Is(err, protocol.ErrNotSupported) {
 			return err
 		}
@@ -243,7 +243,7 @@ func (b *broker) userTopic(wire string) (string, bool) {
 		return "", false
 	}
 	name, inside := b.ns.Unwrap(wire)
-	return name, inside && !message.IsSystemTopic(wire, b.cluster, b.name) && !strings.HasPrefix(wire, "RMQ_SYS_") && wire != heartbeatTopic
+	return name, inside && !message.IsSystemTopic(wire, b.clusterName, b.name) && !strings.HasPrefix(wire, "RMQ_SYS_") && wire != heartbeatTopic
 }
 
 // userGroup is userTopic for a consumer group.
@@ -289,7 +289,7 @@ func (b *broker) hasTimers() bool { return b.settings[protocol.SettingTimers] ==
 
 // listsTimers reports whether the broker has timers, and a run can find the pending ones.
 func (b *broker) listsTimers() bool {
-	return b.current || b.apache && b.hasTimers() && b.settings["timerRocksDBEnable"] != "true"
+	return b.hasMigrationAPI || b.apache && b.hasTimers() && b.settings["timerRocksDBEnable"] != "true"
 }
 
 // call sends a request, and repeats it while the broker is busy. A response may come with an error.
@@ -330,15 +330,15 @@ func each[T any](ctx context.Context, list []T, f func(T, context.Context) error
 	return g.Wait()
 }
 
-// siteError marks the error of one cluster, so that the command can name that side's flags.
-type siteError struct {
+// clusterError marks the error of one cluster, so that the command can name that side's flags.
+type clusterError struct {
 	error
 	role string
 }
 
-func (e siteError) Unwrap() error  { return e.error }
-func (e siteError) AtTarget() bool { return e.role == "target" }
+func (e clusterError) Unwrap() error  { return e.error }
+func (e clusterError) AtTarget() bool { return e.role == "target" }
 
-func (s *site) errorf(format string, args ...any) error {
-	return siteError{fmt.Errorf(format, args...), s.role}
+func (cl *cluster) errorf(format string, args ...any) error {
+	return clusterError{fmt.Errorf(format, args...), cl.role}
 }

@@ -41,11 +41,11 @@
 //   - subscriptions: are carried, but their unused time starts again. A run ends none that the
 //     target already has. RocketMQ has none: a declared one is a warning. So is a target without
 //     the KeepUnconsumed of the source.
-//   - light queues: keep their order and offsets. A deleted one does not return. After a move back,
+//   - light queues: keep their order and offsets. A deleted one does not return. After a migration back,
 //     what was consumed at the other side repeats. RocketMQ needs enableLmq and
 //     enableMultiDispatch.
 //
-// These are named and not carried:
+// These are reported and not carried:
 //
 //   - Open transactions. Let their producers decide them, and run again.
 //   - Messages that the target refuses, such as oversized ones, and corrupt ones. A later run
@@ -78,7 +78,7 @@
 // # Offsets
 //
 // A group's offset becomes that of its first unfinished message at the target. It is never lowered,
-// and never passes a message that the target had from elsewhere. A group may have finished later
+// and never skips a message that the target had from elsewhere. A group may have finished later
 // messages too, as with POP:
 //
 //   - PocketMQ skips them, up to the 4,096th unfinished message of the queue. Attempts are kept,
@@ -164,7 +164,7 @@
 // # Lines
 //
 // A line names the light queues that its message has entered, and import adds it to them. export
-// warns if one no longer has the message. It names a light queue's messages as not carried if their
+// warns if one no longer has the message. It reports a light queue's messages as not carried if their
 // parent has lost them, unless the source cannot list its light queues.
 //
 //   - topic; body or bodyBase64: required. A tombstone needs no body.
@@ -183,7 +183,7 @@
 // maxMessageSize allows it.
 //
 // A bad line stops import with the line's number, after the lines before it are stored. A line that
-// the target refuses is named with its number, and the import continues. --dry-run checks a file
+// the target refuses is reported with its number, and the import continues. --dry-run checks a file
 // first.
 //
 // --new-ids makes each line a new message, without its earlier attempts and last error. A dead
@@ -200,10 +200,19 @@
 //     messages the target has deleted, or holds in a queue that is no longer readable or a broker
 //     group that its name servers do not know.
 //   - An edited line is skipped, with a warning. Remove its id to store it.
-//   - Lines that share an ID are each stored once. They are told apart by their order in the input.
+//   - Lines that share an ID are each stored once. They are distinguished by their order in the input.
 //   - In a compacted topic, each key ends with the value of its last line. When a missing line is
 //     stored, the later lines of its key are therefore stored again.
 //
 // import first reads the topics that it writes to. It needs about 150 bytes of memory for each of
 // their messages, and 50 for each line with an ID. Do not run two imports into one topic at once.
+//
+// # Reading order
+//
+//  1. run.go: migration.copyAll lists the steps of a run.
+//  2. cluster.go, reader.go, writer.go: the requests to either side.
+//  3. record.go: the origin property, which links a copy to its original.
+//  4. resume.go, copy.go: finding what the target has, and copying the rest.
+//  5. source_offsets.go, readback.go, target_offsets.go: translating consumer offsets.
+//  6. line.go, export.go, import.go: JSON Lines.
 package migrate

@@ -19,7 +19,7 @@ import (
 // Options.Topics it leaves out retry topics. It changes nothing in the cluster, and needs an admin
 // account with access control.
 //
-// Report.Missing names the messages of light queues that their parent topic no longer has.
+// Report.Missing lists the messages of light queues that their parent topic no longer has.
 // Count.Target is the number of lines. The report is nil after an error, except for ErrIncomplete.
 func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Options) (*Report, error) {
 	source, err := open("source", from)
@@ -31,7 +31,7 @@ func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Op
 		w = io.Discard
 	}
 	buffered := bufio.NewWriterSize(w, 64<<10)
-	e := &exporter{Options: opts, tally: newTally(opts), source: source, lines: json.NewEncoder(buffered), fired: make(map[timerID]bool)}
+	e := &exporter{Options: opts, reporter: newReporter(opts), source: source, lines: json.NewEncoder(buffered), fired: make(map[timerID]bool)}
 	e.lightWritten = make(lightBits)
 	e.lines.SetEscapeHTML(false)
 	err = e.run(ctx)
@@ -44,8 +44,8 @@ func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Op
 
 type exporter struct {
 	Options
-	*tally
-	source  *site
+	*reporter
+	source  *cluster
 	lines   *json.Encoder
 	began   time.Time
 	readers map[string][]*reader // by topic
@@ -68,7 +68,7 @@ func (e *exporter) run(ctx context.Context) error {
 	selected := setOf(e.Topics)
 	for _, topic := range e.source.topicNames() {
 		wanted := selected[topic] || len(e.Topics) == 0 && !message.IsRetryTopic(topic)
-		if !wanted || !e.source.checkReadable(ctx, e.tally, topic) {
+		if !wanted || !e.source.checkReadable(ctx, e.reporter, topic) {
 			continue
 		}
 		if err := e.source.checkPresent(ctx, topic); err != nil {
@@ -80,13 +80,13 @@ func (e *exporter) run(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			r.nameCorrupt(e.tally)
-			r.track(e.tally)
+			r.reportCorrupt(e.reporter)
+			r.track(e.reporter)
 			e.readers[topic] = append(e.readers[topic], r)
 		}
 	}
 	// The second pass writes the timers that have fired before they were listed.
-	return inOrder(ctx, e.writeStored, e.writeScheduled, e.openLightQueues, e.writeStored, e.nameOmitted)
+	return inOrder(ctx, e.writeStored, e.writeScheduled, e.openLightQueues, e.writeStored, e.reportOmitted)
 }
 
 func (e *exporter) writeStored(ctx context.Context) error {
@@ -119,7 +119,7 @@ func (e *exporter) writeStored(ctx context.Context) error {
 
 func (e *exporter) writeScheduled(ctx context.Context) error {
 	for _, b := range e.source.brokers {
-		if err := b.scheduled(ctx, e.tally, func(s scheduled) error {
+		if err := b.scheduled(ctx, e.reporter, func(s scheduled) error {
 			id, of := s.timerID(s.origin()), e.readers[s.topic]
 			if len(of) == 0 || e.fired[id] {
 				return nil
@@ -139,7 +139,7 @@ func (e *exporter) writeScheduled(ctx context.Context) error {
 func (e *exporter) write(rec record, readers []*reader, slot int, due time.Time) (Count, error) {
 	l, err := lineOf(rec, e.source)
 	if err != nil {
-		e.missMessage("message %s of topic %s: %v", rec.id(), rec.topic, err)
+		e.reportMissingMessage("message %s of topic %s: %v", rec.id(), rec.topic, err)
 		return Count{Source: 1}, nil
 	}
 	q := readers[slot].queue

@@ -9,15 +9,15 @@ import (
 // An export has the messages of a light queue as those of their parents, which may have lost some.
 
 // lightBits has a bit for each message of a light queue that was written, 64 offsets to an element.
-type lightBits map[lightPlace]uint64
+type lightBits map[lightPosition]uint64
 
-func bitOf(p lightPlace) (lightPlace, uint64) {
-	return lightPlace{p.queue, p.offset >> 6}, 1 << (p.offset & 63)
+func bitOf(p lightPosition) (lightPosition, uint64) {
+	return lightPosition{p.queue, p.offset >> 6}, 1 << (p.offset & 63)
 }
 
 // noteLight records the light queues of a message.
 func (e *exporter) noteLight(ctx context.Context, b *broker, rec record) error {
-	for _, p := range b.lightPlaces(rec) {
+	for _, p := range b.lightPositions(rec) {
 		if has, err := e.lightIndex.has(ctx, p, rec); err != nil {
 			return err
 		} else if key, bit := bitOf(p); has {
@@ -32,7 +32,7 @@ func (e *exporter) noteLight(ctx context.Context, b *broker, rec record) error {
 // openLightQueues runs between two passes over the parents, so the second reaches the readers' ends.
 func (e *exporter) openLightQueues(ctx context.Context) error {
 	for _, b := range e.source.brokers {
-		names, err := b.lightQueues(ctx, e.tally)
+		names, err := b.lightQueues(ctx, e.reporter)
 		if err != nil {
 			return err
 		}
@@ -47,12 +47,12 @@ func (e *exporter) openLightQueues(ctx context.Context) error {
 	return nil
 }
 
-// nameOmitted names the messages of light queues that were not written.
-func (e *exporter) nameOmitted(ctx context.Context) error {
+// reportOmitted reports the messages of light queues that were not written.
+func (e *exporter) reportOmitted(ctx context.Context) error {
 	omitted := make(map[string]int64)
 	for _, r := range e.lightReaders {
 		written := func(offset int64) bool {
-			key, bit := bitOf(lightPlace{r.queue, offset})
+			key, bit := bitOf(lightPosition{r.queue, offset})
 			return e.lightWritten[key]&bit != 0
 		}
 		for r.next < r.end && written(r.next) {
@@ -68,7 +68,7 @@ func (e *exporter) nameOmitted(ctx context.Context) error {
 		}
 	}
 	for name, n := range omitted {
-		e.miss("%d messages of %s: their parent topic no longer has them; read them with a consumer", n, name)
+		e.reportMissing("%d messages of %s: their parent topic no longer has them; read them with a consumer", n, name)
 	}
 	return nil
 }

@@ -13,38 +13,38 @@ type gaps struct {
 	plainOnly bool
 }
 
-// lacks reports whether a record is in a gap. In a compacted topic it could replace a later value.
-func (s *stream) lacks(rec record, o origin) bool {
-	all := s.gaps.ranges
+// isInGap reports whether a record is in a gap. In a compacted topic it could replace a later value.
+func (qc *queueCopier) isInGap(rec record, o origin) bool {
+	all := qc.gaps.ranges
 	i := sort.Search(len(all), func(i int) bool { return all[i][1] > rec.offset })
-	inGap := i < len(all) && all[i][0] <= rec.offset && s.copied.covers(rec.sample())
-	if !inGap || s.from.compacted() || s.to.compacted() {
+	inGap := i < len(all) && all[i][0] <= rec.offset && qc.copied.covers(rec.fingerprint())
+	if !inGap || qc.from.compacted() || qc.to.compacted() {
 		return false
 	}
 	isPlain := !rec.isTimer(o) && o == origin{}
-	return isPlain || !s.gaps.plainOnly
+	return isPlain || !qc.gaps.plainOnly
 }
 
-// fill copies a record of a gap. The copy is out of order, so it is known by its ID, as a timer is.
-func (s *stream) fill(ctx context.Context, w *writer, rec record, o origin) error {
-	out, _, err := s.outgoing(ctx, rec)
+// fillGap copies a record of a gap. The copy is out of order, so it is known by its ID, as a timer is.
+func (qc *queueCopier) fillGap(ctx context.Context, w *writer, rec record, o origin) error {
+	out, _, err := qc.outgoing(ctx, rec)
 	if err == nil {
 		err = w.flush(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	out.sign(rec.topic, origin{timer: rec.timerID(o)})
-	before := w.ends[s.to]
-	err = w.sendOne(ctx, s.to, out)
-	stored := w.ends[s.to] > before && !s.DryRun
-	s.countRemaining(rec, stored)
+	out.setOrigin(rec.topic, origin{timer: rec.timerID(o)})
+	before := w.ends[qc.to]
+	err = w.sendOne(ctx, qc.to, out)
+	stored := w.ends[qc.to] > before && !qc.DryRun
+	qc.countRemaining(rec, stored)
 	if stored {
-		s.warn("topic %s: messages that an earlier run has not carried are stored after their successors", rec.topic)
-		s.timers.add(rec.timerID(o), "")
-		s.timers.hasImports.Store(true)
-		s.timers.firedAtSource(rec, o, s.from)
-		s.elsewhere++
+		qc.warn("topic %s: messages that an earlier run has not copied are stored after their successors", rec.topic)
+		qc.timers.add(rec.timerID(o), "")
+		qc.timers.hasImports.Store(true)
+		qc.timers.firedAtSource(rec, o, qc.from)
+		qc.elsewhere++
 	}
 	return err
 }

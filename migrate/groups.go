@@ -26,7 +26,7 @@ type group struct {
 }
 
 // dropped reports whether the group has left a topic, in which it may still have offsets.
-func (g *group) dropped(topic string, source *site) bool {
+func (g *group) dropped(topic string, source *cluster) bool {
 	return g.config.Subscribed.Version > 0 && !message.IsRetryTopic(topic) && !g.subscribed[source.ns.Wrap(lite.Topic(topic).Owner())]
 }
 
@@ -75,7 +75,7 @@ func (m *migration) readGroups(ctx context.Context) error {
 	}
 	for name, g := range m.groups {
 		g.subscribed = setOf(g.config.Subscribed.Topics)
-		// RocketMQ makes a group of the name of a POP retry topic that gets a send.
+		// RocketMQ creates a group with the name of a POP retry topic that gets a send.
 		if _, _, pop := m.popRetriesIn(message.RetryTopic(name)); pop && len(g.offsets) == 0 {
 			delete(m.groups, name)
 		}
@@ -120,16 +120,16 @@ func (m *migration) addReader(group, topic string) {
 }
 
 // subscriptions returns the topics of a group's members at any broker or in proxied; nil without members.
-func (s *site) subscriptions(ctx context.Context, group string, proxied map[string][]string) (topics map[string]bool, _ error) {
-	if wire := proxied[s.ns.Wrap(group)]; wire != nil {
+func (cl *cluster) subscriptions(ctx context.Context, group string, proxied map[string][]string) (topics map[string]bool, _ error) {
+	if wire := proxied[cl.ns.Wrap(group)]; wire != nil {
 		topics = make(map[string]bool)
 		for _, topic := range wire {
-			topic, _ = s.ns.Unwrap(topic)
+			topic, _ = cl.ns.Unwrap(topic)
 			topics[topic] = true
 		}
 	}
-	for _, b := range s.brokers {
-		online, err := call(ctx, b, &protocol.GetConsumerConnectionRequest{Group: s.ns.Wrap(group)})
+	for _, b := range cl.brokers {
+		online, err := call(ctx, b, &protocol.GetConsumerConnectionRequest{Group: cl.ns.Wrap(group)})
 		if client.ErrorCode(err) == protocol.ConsumerNotOnline || err == nil && len(online.Members) == 0 {
 			continue
 		} else if err != nil {
@@ -165,12 +165,12 @@ func (m *migration) checkConsumers(ctx context.Context) error {
 		}
 		running, err := m.target.subscriptions(ctx, name, atTarget)
 		for topic := range running {
-			for _, s := range m.streams[topic] {
-				next := s.reader.first
-				if s.token != "" {
-					next = max(next, s.copied.Last.Offset+1)
+			for _, qc := range m.copiers[topic] {
+				next := qc.reader.first
+				if qc.token != "" {
+					next = max(next, qc.copied.Last.Offset+1)
 				}
-				if slices.ContainsFunc(s.marks, func(k *mark) bool { return k.name == name && k.end > next }) {
+				if slices.ContainsFunc(qc.consumers, func(gp *groupProgress) bool { return gp.name == name && gp.end > next }) {
 					fix := "stop them first"
 					if atTarget[m.target.ns.Wrap(name)] != nil {
 						fix += fmt.Sprintf(", and wait %v if they were killed", heartbeatExpiry)
@@ -210,7 +210,7 @@ func (m *migration) putGroups(ctx context.Context, names []string) error {
 	return each(ctx, m.target.brokers, func(b *broker, ctx context.Context) error {
 		for _, name := range names {
 			if err := m.writeGroup(ctx, b, name); rejected(err) || errors.Is(err, protocol.ErrIllegalName) {
-				m.miss("the settings of group %s: %v", name, err)
+				m.reportMissing("the settings of group %s: %v", name, err)
 			} else if err != nil {
 				return fmt.Errorf("create group %s: %w", name, err)
 			}
@@ -228,11 +228,11 @@ func (m *migration) writeGroup(ctx context.Context, b *broker, name string) erro
 	c.Subscribed.Topics = nil
 	c.Attributes = make(map[string]string)
 	for _, topic := range g.config.Subscribed.Topics {
-		c.Subscribed.Topics = append(c.Subscribed.Topics, b.ns.Wrap(m.source.plainNames(message.PropRetryTopic, topic)))
+		c.Subscribed.Topics = append(c.Subscribed.Topics, b.ns.Wrap(m.source.stripNamespace(message.PropRetryTopic, topic)))
 	}
 	for attribute, value := range g.config.Attributes {
 		if attribute == lite.AttrParent {
-			value = b.ns.Wrap(m.source.plainNames(message.PropRetryTopic, value))
+			value = b.ns.Wrap(m.source.stripNamespace(message.PropRetryTopic, value))
 		}
 		if b.apache && attribute != "" && attribute[0] != '+' { // RocketMQ takes changes
 			attribute = "+" + attribute
@@ -252,7 +252,7 @@ func (m *migration) writeGroup(ctx context.Context, b *broker, name string) erro
 		_, err = call(ctx, b, &protocol.UpdateGroupRequest{Config: c})
 	}
 	for topic, mode := range g.modes {
-		if _, exists := b.topics[topic]; err == nil && exists && m.streams[topic] != nil {
+		if _, exists := b.topics[topic]; err == nil && exists && m.copiers[topic] != nil {
 			q := &protocol.SetRequestModeRequest{GroupRequestMode: protocol.GroupRequestMode{Group: c.Name, Topic: b.ns.Wrap(topic), RequestMode: mode}}
 			_, err = call(ctx, b, q)
 			if errors.Is(err, protocol.ErrNotSupported) {

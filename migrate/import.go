@@ -53,29 +53,29 @@ func Import(ctx context.Context, to pocketmq.AdminConfig, r io.Reader, opts Impo
 			return nil, err
 		}
 	}
-	t := newTally(opts.Options)
+	rep := newReporter(opts.Options)
 	im := &importer{
-		ImportOptions: opts, tally: t, target: target, writer: newWriter(t, opts.DryRun), inventory: newInventory(target),
+		ImportOptions: opts, reporter: rep, target: target, writer: newWriter(rep, opts.DryRun), dedup: newDedupIndex(target),
 		topics: make(map[string][]queue), selected: setOf(opts.Topics), unused: setOf(opts.Topics),
 		keys: message.NewUniqKeys(netip.IPv4Unspecified(), uint16(rand.Uint32()), rand.Uint32()),
 	}
 	if err := im.run(ctx, r); err != nil {
 		return nil, withCause(ctx, err)
 	}
-	return t.report()
+	return rep.report()
 }
 
 type importer struct {
 	ImportOptions
-	*tally
-	target    *site
-	writer    *writer
-	inventory *inventory
-	keys      *message.UniqKeys
-	topics    map[string][]queue
-	selected  map[string]bool // Options.Topics
-	unused    map[string]bool // those that no line has had
-	turn      int             // of the lines that name no queue
+	*reporter
+	target   *cluster
+	writer   *writer
+	dedup    *dedupIndex
+	keys     *message.UniqKeys
+	topics   map[string][]queue
+	selected map[string]bool // Options.Topics
+	unused   map[string]bool // those that no line has had
+	turn     int             // of the lines that name no queue
 
 	edited, firstEdited int // the skipped lines that differ from the stored message, and the first one's number
 }
@@ -86,11 +86,11 @@ func (im *importer) run(ctx context.Context, r io.Reader) error {
 	}
 	if !im.NewIDs {
 		if !im.DryRun {
-			if err := im.target.settle(ctx); err != nil {
+			if err := im.target.awaitReadable(ctx); err != nil {
 				return err
 			}
 		}
-		if err := im.inventory.addPending(ctx); err != nil {
+		if err := im.dedup.addPending(ctx); err != nil {
 			return err
 		}
 	}
@@ -129,7 +129,7 @@ func (im *importer) run(ctx context.Context, r io.Reader) error {
 			im.firstEdited, im.edited)
 	}
 	for topic := range im.unused {
-		im.miss("topic %s: the input has no such line", topic)
+		im.reportMissing("topic %s: the input has no such line", topic)
 	}
 	return cmp.Or(flushErr, im.finish(ctx))
 }
@@ -143,7 +143,7 @@ func (im *importer) finish(ctx context.Context) error {
 			}
 		}
 	}
-	for _, c := range im.tally.topics {
+	for _, c := range im.reporter.topics {
 		if !im.DryRun {
 			c.Messages.Target += c.Messages.Copied
 		}
@@ -168,7 +168,7 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 	delete(im.unused, l.Topic)
 	l.moveTo(cmp.Or(im.Into, l.Topic))
 	if im.NewIDs {
-		l.renew()
+		l.clearHistory()
 	}
 	if err := checkTopic(l.Topic); err != nil {
 		return badLine(err)
@@ -193,7 +193,7 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 	out.line = n
 	found, repeat := absent, 0
 	if !isNew {
-		found, repeat = im.inventory.match(l, out, to.compacted())
+		found, repeat = im.dedup.match(l, out, to.compacted())
 	}
 	if found == edited {
 		im.edited, im.firstEdited = im.edited+1, cmp.Or(im.firstEdited, n)
@@ -208,7 +208,7 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 			return nil
 		}
 		if !isNew {
-			out.sign(l.Topic, origin{imported: true, repeat: repeat})
+			out.setOrigin(l.Topic, origin{imported: true, repeat: repeat})
 		}
 		return im.writer.add(ctx, to, out)
 	}
@@ -216,7 +216,7 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 		if err := im.writer.flush(ctx); err != nil {
 			return err
 		}
-		out.sign(l.Topic, origin{timer: newTimerID(l.Topic, l.ID, born.UnixMilli(), l.ReconsumeTimes), repeat: repeat})
+		out.setOrigin(l.Topic, origin{timer: newTimerID(l.Topic, l.ID, born.UnixMilli(), l.ReconsumeTimes), repeat: repeat})
 		c, err = im.writer.schedule(ctx, to, out, l.DeliverAt.Time)
 	}
 	im.count(l.Topic, Count{}, c)
@@ -238,13 +238,13 @@ func (im *importer) queues(ctx context.Context, l *line) ([]queue, error) {
 			like.Attributes = protocol.AttributesOf(map[string]string{attrCleanup: "COMPACTION"})
 		}
 		queues := spread(cmp.Or(l.Slots, defaultQueues), len(im.target.brokers), nil)
-		if err := im.target.ensureTopic(ctx, im.tally, im.target.withAnyType(like), queues, im.DryRun); err != nil {
+		if err := im.target.ensureTopic(ctx, im.reporter, im.target.withAnyType(like), queues, im.DryRun); err != nil {
 			return nil, err
 		}
 	}
 	if !im.NewIDs {
 		for _, q := range existing {
-			if err := im.inventory.addQueue(ctx, q); err != nil {
+			if err := im.dedup.addQueue(ctx, q); err != nil {
 				return nil, err
 			}
 		}

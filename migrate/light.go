@@ -13,8 +13,8 @@ import (
 // A message enters the target's light queues as the copy of its parent's message.
 
 // lightQueueHas reports whether a light queue has a message of one of the parents.
-func (s *site) lightQueueHas(ctx context.Context, name string, parents map[string]bool) (bool, error) {
-	for _, b := range s.brokers {
+func (cl *cluster) lightQueueHas(ctx context.Context, name string, parents map[string]bool) (bool, error) {
+	for _, b := range cl.brokers {
 		r, err := queue{b, name, 0}.reader(ctx, 0)
 		if err != nil {
 			return false, err
@@ -30,20 +30,20 @@ func (s *site) lightQueueHas(ctx context.Context, name string, parents map[strin
 	return false, nil
 }
 
-// placeInLightQueues is readBack for the light queues in which groups have offsets.
-func (m *migration) placeInLightQueues(ctx context.Context) (placed []*placement, _ error) {
-	byName := make(map[string]map[string]*mark) // one mark for each light queue and group
-	for q, marks := range m.marks {
-		for _, k := range marks {
+// translateLightOffsets is readBack for the light queues in which groups have offsets.
+func (m *migration) translateLightOffsets(ctx context.Context) (offsets []*targetOffset, _ error) {
+	byName := make(map[string]map[string]*groupProgress) // one entry for each light queue and group
+	for q, consumers := range m.sourceProgress {
+		for _, gp := range consumers {
 			if message.IsLightQueue(q.Topic) {
 				if byName[q.Topic] == nil {
-					byName[q.Topic] = make(map[string]*mark)
+					byName[q.Topic] = make(map[string]*groupProgress)
 				}
-				byName[q.Topic][k.name] = k
+				byName[q.Topic][gp.name] = gp
 			}
 		}
 	}
-	for name, marks := range byName {
+	for name, consumers := range byName {
 		for _, b := range m.target.brokers {
 			to := queue{b, name, 0}
 			r, err := to.reader(ctx, 0)
@@ -53,7 +53,7 @@ func (m *migration) placeInLightQueues(ctx context.Context) (placed []*placement
 			if r.end <= 0 {
 				continue
 			}
-			all, err := newPlacements(ctx, to, slices.Collect(maps.Values(marks)))
+			all, err := newTargetOffsets(ctx, to, slices.Collect(maps.Values(consumers)))
 			if err != nil {
 				return nil, err
 			}
@@ -61,10 +61,10 @@ func (m *migration) placeInLightQueues(ctx context.Context) (placed []*placement
 				from, offset := m.lightSource(rec, to)
 				for _, p := range all {
 					u, open := (*unfinished)(nil), true
-					for _, k := range m.marks[from] {
-						if k.name == p.name {
-							if u, open = k.state(rec, offset); open {
-								k.remaining++
+					for _, gp := range m.sourceProgress[from] {
+						if gp.name == p.name {
+							if u, open = gp.state(rec, offset); open {
+								gp.remaining++
 							}
 						}
 					}
@@ -80,17 +80,17 @@ func (m *migration) placeInLightQueues(ctx context.Context) (placed []*placement
 			for _, p := range all {
 				p.queueEnd = r.end
 			}
-			placed = append(placed, all...)
+			offsets = append(offsets, all...)
 		}
 	}
-	return placed, nil
+	return offsets, nil
 }
 
 // lightSource returns where a message of a target's light queue is at the source, or a zero queue.
 func (m *migration) lightSource(rec record, in queue) (message.Queue, int64) {
 	o := rec.origin()
 	i, offsets := slices.Index(strings.Split(rec.property(message.PropInnerMultiDispatch), ","), in.wireTopic()), strings.Split(o.light, ",")
-	if i >= 0 && i < len(offsets) && slices.ContainsFunc(m.streams[rec.topic], func(s *stream) bool { return s.lineage() == o.lineage }) {
+	if i >= 0 && i < len(offsets) && slices.ContainsFunc(m.copiers[rec.topic], func(qc *queueCopier) bool { return qc.sourceID() == o.sourceID }) {
 		if offset, err := strconv.ParseInt(offsets[i], 10, 64); err == nil {
 			return message.Queue{Topic: in.topic, BrokerName: o.broker}, offset
 		}

@@ -16,12 +16,12 @@ import (
 // lightBacklog compares a light queue of one source broker with the target's.
 type lightBacklog struct {
 	queue
-	end   int64
-	marks []*mark // of the groups that read it, also without an offset
+	end       int64
+	consumers []*groupProgress // of the groups that read it, also without an offset
 
-	absent, passed map[string]int64 // by group: messages that the target lacks, or has below the group's offset
-	unclaimed      int64            // messages that the target lacks, and that no group has still to finish
-	deleted        int64            // copies whose originals were deleted with the queue
+	absent, skipped map[string]int64 // by group: messages that the target lacks, or has below the group's offset
+	unneeded        int64            // messages that the target lacks, and that no group has yet to finish
+	deleted         int64            // copies whose originals were deleted with the queue
 }
 
 // findLightBacklogs runs between two copies: the first finds names of light queues, and the second
@@ -32,18 +32,18 @@ func (m *migration) findLightBacklogs(ctx context.Context) error {
 		return nil
 	}
 	names := setOf(slices.Collect(maps.Keys(m.readers)))
-	for _, s := range m.allStreams() {
-		maps.Copy(names, s.lightNames)
+	for _, qc := range m.allCopiers() {
+		maps.Copy(names, qc.lightNames)
 	}
 	for _, b := range m.source.brokers {
-		listed, err := b.lightQueues(ctx, m.tally)
+		listed, err := b.lightQueues(ctx, m.reporter)
 		if err != nil {
 			return err
 		}
 		maps.Copy(names, setOf(listed))
 	}
 	for topic := range names {
-		if !message.IsLightQueue(topic) || m.isTargets(topic) || lite.IsQueue(topic) && !m.carries(lite.Topic(topic).Owner()) {
+		if !message.IsLightQueue(topic) || m.inTargetNamespace(topic) || lite.IsQueue(topic) && !m.migrates(lite.Topic(topic).Owner()) {
 			continue
 		}
 		for _, b := range m.source.brokers {
@@ -66,12 +66,12 @@ func (m *migration) newLightBacklog(q queue) *lightBacklog {
 		if g == nil || g.released(parent, m.source) || !g.reads[q.topic] && !g.coversLite(parent, m.source) {
 			continue
 		}
-		b.marks = append(b.marks, m.markOf(name, q.key()))
+		b.consumers = append(b.consumers, m.progressOf(name, q.key()))
 	}
 	return b
 }
 
-// compareLightBacklogs names the differences between the light queues of the two sides.
+// compareLightBacklogs reports the differences between the light queues of the two sides.
 func (m *migration) compareLightBacklogs(ctx context.Context) error {
 	if err := each(ctx, m.lightBacklogs, m.compareLightBacklog); err != nil {
 		return err
@@ -83,10 +83,10 @@ func (m *migration) compareLightBacklogs(ctx context.Context) error {
 	finished := int64(0)
 	for _, b := range m.lightBacklogs {
 		what := lightName(b.topic)
-		if len(b.marks) > 0 {
-			finished += b.unclaimed
-		} else if b.unclaimed > 0 {
-			unread[what] += b.unclaimed
+		if len(b.consumers) > 0 {
+			finished += b.unneeded
+		} else if b.unneeded > 0 {
+			unread[what] += b.unneeded
 		}
 		if b.deleted > 0 && lite.IsQueue(b.topic) {
 			m.warn("some of %s have expired at the source since an earlier run, and still have their messages at the target", what)
@@ -96,22 +96,22 @@ func (m *migration) compareLightBacklogs(ctx context.Context) error {
 		for group, n := range b.absent {
 			absent[key{group, what}] += n
 		}
-		for group, n := range b.passed {
+		for group, n := range b.skipped {
 			passed[key{group, what}] += n
 		}
 	}
 	for what, n := range unread {
-		m.miss("%d messages of %s, which no group reads: consume or delete them at the source if their parent topic no longer has them, "+
+		m.reportMissing("%d messages of %s, which no group reads: consume or delete them at the source if their parent topic no longer has them, "+
 			"or delete the parent at the target if their copies are gone; then run again", n, what)
 	}
 	for what, n := range deleted {
-		m.miss("the deletion of %s: the target still has %d of its messages; delete it there, with its parent if it has newer ones, and run again", what, n)
+		m.reportMissing("the deletion of %s: the target still has %d of its messages; delete it there, with its parent if it has newer ones, and run again", what, n)
 	}
 	if finished > 0 {
 		m.warn("%d finished messages of light queues or lite topics are not in those of the target, so a reset or a new group does not get them", finished)
 	}
 	for k, n := range absent {
-		m.miss("group %s does not get %d messages of %s: consume or skip them at the source if their parent topic no longer has them, "+
+		m.reportMissing("group %s does not get %d messages of %s: consume or skip them at the source if their parent topic no longer has them, "+
 			"or delete the parent at the target if their copies have expired; then run again", k.group, n, k.what)
 	}
 	for k, n := range passed {
@@ -130,11 +130,11 @@ func (m *migration) compareLightBacklog(b *lightBacklog, ctx context.Context) er
 	if err := r.each(ctx, func(rec record) error {
 		o := cmp.Or(originals[rec.id()], new(lightOriginal))
 		originals[rec.id()] = o
-		if rec.offset < b.end && (len(m.Topics) == 0 || m.carries(rec.topic)) {
+		if rec.offset < b.end && (len(m.Topics) == 0 || m.migrates(rec.topic)) {
 			o.expected = true
-			for _, k := range b.marks {
-				if _, unfinished := k.state(rec, rec.offset); unfinished {
-					o.open = append(o.open, k)
+			for _, gp := range b.consumers {
+				if _, unfinished := gp.state(rec, rec.offset); unfinished {
+					o.open = append(o.open, gp)
 				}
 			}
 		}
@@ -147,17 +147,17 @@ func (m *migration) compareLightBacklog(b *lightBacklog, ctx context.Context) er
 			return err
 		}
 	}
-	b.absent, b.passed = make(map[string]int64), make(map[string]int64)
+	b.absent, b.skipped = make(map[string]int64), make(map[string]int64)
 	for _, o := range originals {
 		if o.expected && !o.copied && len(o.open) == 0 {
-			b.unclaimed++
+			b.unneeded++
 		}
-		for _, k := range o.open {
+		for _, gp := range o.open {
 			if o.copied {
-				b.passed[k.name]++
+				b.skipped[gp.name]++
 			} else {
-				b.absent[k.name]++
-				k.remaining++
+				b.absent[gp.name]++
+				gp.remaining++
 			}
 		}
 	}
@@ -167,7 +167,7 @@ func (m *migration) compareLightBacklog(b *lightBacklog, ctx context.Context) er
 // lightOriginal is a message of a source's light queue.
 type lightOriginal struct {
 	expected, copied bool
-	open             []*mark // of the groups that have not finished it, and do not get it at the target
+	open             []*groupProgress // of the groups that have not finished it, and do not get it at the target
 }
 
 // findCopies notes the originals that a target queue has. first is the first offset of the source's queue.
@@ -176,15 +176,15 @@ func (m *migration) findCopies(ctx context.Context, b *lightBacklog, to queue, f
 	if err != nil || r.end <= 0 {
 		return err
 	}
-	offsets := make(map[*mark]int64)
-	for _, k := range b.marks {
-		if offsets[k], err = to.committed(ctx, k.name); err != nil && !rejected(err) { // the target may lack the group
+	offsets := make(map[*groupProgress]int64)
+	for _, gp := range b.consumers {
+		if offsets[gp], err = to.committed(ctx, gp.name); err != nil && !rejected(err) { // the target may lack the group
 			return err
 		}
 	}
 	return r.each(ctx, func(rec record) error {
 		if o := originals[rec.id()]; o != nil {
-			o.open, o.copied = slices.DeleteFunc(o.open, func(k *mark) bool { return rec.offset >= offsets[k] }), true
+			o.open, o.copied = slices.DeleteFunc(o.open, func(gp *groupProgress) bool { return rec.offset >= offsets[gp] }), true
 		} else if from, offset := m.lightSource(rec, to); from == b.key() && offset >= first {
 			b.deleted++
 		}

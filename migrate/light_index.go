@@ -11,16 +11,16 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// A message names its light queues for good, also after they are deleted or have expired. Their
+// A message names its light queues permanently, also after they are deleted or have expired. Their
 // offsets are then gone, so a plain copy would be delivered again.
 
-// lightPlace is where a message has entered a light queue. Its offset is -1 if that is unknown.
-type lightPlace struct {
+// lightPosition is where a message has entered a light queue. Its offset is -1 if that is unknown.
+type lightPosition struct {
 	queue
 	offset int64
 }
 
-func (b *broker) lightPlaces(rec record) (places []lightPlace) {
+func (b *broker) lightPositions(rec record) (positions []lightPosition) {
 	if rec.lightOffsets == nil {
 		return nil
 	}
@@ -31,23 +31,23 @@ func (b *broker) lightPlaces(rec record) (places []lightPlace) {
 		if err != nil || i >= len(offsets) || !inside || !message.IsLightQueue(name) {
 			offset = -1
 		}
-		places = append(places, lightPlace{queue{b, name, 0}, offset})
+		positions = append(positions, lightPosition{queue{b, name, 0}, offset})
 	}
-	return places
+	return positions
 }
 
 func (b *broker) addLightNames(names map[string]bool, rec record) {
-	for _, p := range b.lightPlaces(rec) {
+	for _, p := range b.lightPositions(rec) {
 		names[p.topic] = true
 	}
 }
 
 // lightQueues returns the names of the broker's light queues. RocketMQ has no request for them.
-func (b *broker) lightQueues(ctx context.Context, t *tally) (names []string, _ error) {
+func (b *broker) lightQueues(ctx context.Context, rep *reporter) (names []string, _ error) {
 	for q := (protocol.ListLightQueuesRequest{}); !b.apache; {
 		page, err := call(ctx, b, new(q))
 		if errors.Is(err, protocol.ErrNotSupported) {
-			t.warn("%s is an older PocketMQ that cannot list its light queues: those whose parent has none of their messages may be missing", b.name)
+			rep.warn("%s is an older PocketMQ that cannot list its light queues: those whose parent has none of their messages may be missing", b.name)
 			break
 		} else if err != nil {
 			return nil, err
@@ -71,7 +71,7 @@ type lightIndex map[queue]lightRange
 type lightRange struct{ first, end, stored int64 }
 
 // has reports whether a light queue still has a record.
-func (x lightIndex) has(ctx context.Context, p lightPlace, rec record) (bool, error) {
+func (x lightIndex) has(ctx context.Context, p lightPosition, rec record) (bool, error) {
 	if p.offset < 0 {
 		return true, nil
 	}
@@ -101,19 +101,19 @@ func (x lightIndex) has(ctx context.Context, p lightPlace, rec record) (bool, er
 	return found.View != nil && found.StoreTime() == rec.StoreTime() && found.timerID(origin{}) == rec.timerID(origin{}), err
 }
 
-// leaveDeleted takes a copy out of the light queues that no longer have the original. It returns
+// omitDeletedLightQueues takes a copy out of the light queues that no longer have the original. It returns
 // the original's offsets in the others.
-func (s *stream) leaveDeleted(ctx context.Context, rec record, out *outgoing) (string, error) {
+func (qc *queueCopier) omitDeletedLightQueues(ctx context.Context, rec record, out *outgoing) (string, error) {
 	var names, offsets []string
 	var dropped []string // properties
-	for _, p := range s.from.lightPlaces(rec) {
-		switch has, err := s.lightIndex.has(ctx, p, rec); {
+	for _, p := range qc.from.lightPositions(rec) {
+		switch has, err := qc.lightIndex.has(ctx, p, rec); {
 		case err != nil:
 			return "", err
 		case has:
 			names, offsets = append(names, p.topic), append(offsets, strconv.FormatInt(p.offset, 10))
 		case lite.IsQueue(p.topic):
-			s.warn("topic %s has messages of expired lite topics: their copies are in no lite topic, and lack the property %s", rec.topic, lite.Property)
+			qc.warn("topic %s has messages of expired lite topics: their copies are in no lite topic, and lack the property %s", rec.topic, lite.Property)
 			dropped = append(dropped, lite.Property)
 			fallthrough
 		default:
@@ -123,7 +123,7 @@ func (s *stream) leaveDeleted(ctx context.Context, rec record, out *outgoing) (s
 	if len(dropped) > 0 {
 		out.properties = message.AppendWithout(nil, string(out.properties), dropped...)
 		if len(names) > 0 {
-			out.addProperty(message.PropInnerMultiDispatch, strings.Join(names, ","), s.to)
+			out.addProperty(message.PropInnerMultiDispatch, strings.Join(names, ","), qc.to)
 		}
 	}
 	return strings.Join(offsets, ","), nil

@@ -43,16 +43,16 @@ type line struct {
 	Reserved    propertyMap `json:"reserved,omitempty"` // properties without a field
 	Flag        int32       `json:"flag,omitempty"`
 
-	Born           instant `json:"born"`
-	DeliverAt      instant `json:"deliverAt,omitzero"` // of a message that is still scheduled
-	ReconsumeTimes int32   `json:"reconsumeTimes,omitempty"`
-	LastError      string  `json:"lastError,omitempty"`
-	Tombstone      bool    `json:"tombstone,omitempty"`
+	Born           timestamp `json:"born"`
+	DeliverAt      timestamp `json:"deliverAt,omitzero"` // of a message that is still scheduled
+	ReconsumeTimes int32     `json:"reconsumeTimes,omitempty"`
+	LastError      string    `json:"lastError,omitempty"`
+	Tombstone      bool      `json:"tombstone,omitempty"`
 
 	// A target assigns new ones.
-	Stored   instant `json:"stored,omitzero"`
-	OffsetID string  `json:"offsetId,omitempty"`
-	BornHost string  `json:"bornHost,omitempty"`
+	Stored   timestamp `json:"stored,omitzero"`
+	OffsetID string    `json:"offsetId,omitempty"`
+	BornHost string    `json:"bornHost,omitempty"`
 
 	Body       *string `json:"body,omitempty"` // if it is UTF-8
 	BodyBase64 []byte  `json:"bodyBase64,omitempty"`
@@ -80,10 +80,10 @@ func unmarshalList[T []string | map[string]string](text []byte, into *T, has int
 	return json.Unmarshal(text, into)
 }
 
-// instant is a time in RFC 3339. It also reads a space for the T, and a zone without its colon.
-type instant struct{ time.Time }
+// timestamp is a time in RFC 3339. It also reads a space for the T, and a zone without its colon.
+type timestamp struct{ time.Time }
 
-func (t *instant) UnmarshalJSON(quoted []byte) error {
+func (t *timestamp) UnmarshalJSON(quoted []byte) error {
 	text := strings.Trim(string(quoted), `"`)
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700"} {
 		if parsed, err := time.Parse(layout, strings.Replace(text, " ", "T", 1)); err == nil || string(quoted) == "null" {
@@ -94,11 +94,11 @@ func (t *instant) UnmarshalJSON(quoted []byte) error {
 	return fmt.Errorf("the time %q is not like 2026-01-31T12:00:00Z", truncate.Name(text))
 }
 
-// lineOf converts a record, without its place.
-func lineOf(rec record, from *site) (*line, error) {
+// lineOf converts a record, without its location.
+func lineOf(rec record, from *cluster) (*line, error) {
 	l := &line{
 		Topic: rec.topic, ID: rec.id(), Flag: rec.Flag(), ReconsumeTimes: rec.ReconsumeTimes(),
-		Born: instant{time.UnixMilli(rec.BornTime()).UTC()}, Stored: instant{time.UnixMilli(rec.StoreTime()).UTC()},
+		Born: timestamp{time.UnixMilli(rec.BornTime()).UTC()}, Stored: timestamp{time.UnixMilli(rec.StoreTime()).UTC()},
 		Properties: make(map[string]string), Reserved: make(map[string]string),
 	}
 	if !utf8.Valid(rec.Properties()) {
@@ -118,7 +118,7 @@ func lineOf(rec record, from *site) (*line, error) {
 		case name == message.PropTombstone:
 			l.Tombstone = value == "true"
 		case message.IsReserved(name):
-			l.Reserved[name] = from.plainNames(name, value)
+			l.Reserved[name] = from.stripNamespace(name, value)
 		default:
 			l.Properties[name] = value
 		}
@@ -223,9 +223,9 @@ func (l *line) moveTo(topic string) {
 	l.Topic = topic
 }
 
-// renew removes what earlier sends and deliveries have recorded. A message in a retry or
+// clearHistory removes what earlier sends and deliveries have recorded. A message in a retry or
 // dead-letter topic keeps its first topic, which consumers need.
-func (l *line) renew() {
+func (l *line) clearHistory() {
 	l.ReconsumeTimes, l.LastError = 0, ""
 	for name := range l.Reserved {
 		switch name {

@@ -19,7 +19,7 @@ func FuzzParseLine(f *testing.F) {
 	f.Add([]byte(`{"topic":"t","id":"A","tag":"a","keys":["k"],"properties":{"p":"v"},"reserved":{"RETRY_TOPIC":"o"},"lastError":"e","born":"2026-01-31T12:00:00Z","body":"x"}`))
 	f.Add([]byte("\uFEFF" + `{"topic":"t","queue":1,"slot":1,"slots":2,"bodyBase64":"/wA=","deliverAt":"2026-01-31T12:00:00+01:00"}` + "\r"))
 	f.Add([]byte(`{"tombstone":true,"compacted":true}`))
-	to := queue{broker: &broker{site: &site{codec: message.NewCodec()}}, topic: "t"}
+	to := queue{broker: &broker{cluster: &cluster{codec: message.NewCodec()}}, topic: "t"}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		l, err := parseLine(text)
 		if err != nil || l == nil {

@@ -17,33 +17,33 @@ func (b *broker) expiresLite(parent string) bool {
 
 // coversLite reports whether a group that subscribes to a parent may read any of its lite topics,
 // by the rule of the brokers' retention.
-func (g *group) coversLite(parent string, source *site) bool {
+func (g *group) coversLite(parent string, source *cluster) bool {
 	return g.config.Attributes[lite.AttrParent] != "" || !slices.ContainsFunc(source.queues(parent), func(q queue) bool {
 		_, started := g.offsets[q]
 		return started
 	})
 }
 
-// dropExpiredMarks forgets the progress in lite topics that have expired during the run. It would
+// dropExpiredProgress forgets the progress in lite topics that have expired during the run. It would
 // count for the messages of a new one with the same name.
-func (m *migration) dropExpiredMarks(ctx context.Context) error {
-	for key, marks := range m.marks {
+func (m *migration) dropExpiredProgress(ctx context.Context) error {
+	for key, consumers := range m.sourceProgress {
 		q := queue{m.source.broker(key.BrokerName), key.Topic, 0}
 		if !lite.IsQueue(q.topic) || !q.expiresLite(lite.Topic(q.topic).Owner()) {
 			continue
 		}
-		for _, k := range marks {
-			if now, err := q.committed(ctx, k.name); err != nil {
+		for _, gp := range consumers {
+			if now, err := q.committed(ctx, gp.name); err != nil {
 				return err
-			} else if now < k.offsets[q] {
-				k.end = 0
+			} else if now < gp.offsets[q] {
+				gp.end = 0
 			}
 		}
 	}
 	return nil
 }
 
-// onlyLite reports whether a mark is in the parent of a group that reads only its lite topics.
-func (k *mark) onlyLite(topic string, source *site) bool {
-	return k.unstarted && k.config.Attributes[lite.AttrParent] == source.ns.Wrap(topic)
+// onlyLite reports whether the progress is in the parent of a group that reads only its lite topics.
+func (gp *groupProgress) onlyLite(topic string, source *cluster) bool {
+	return gp.unstarted && gp.config.Attributes[lite.AttrParent] == source.ns.Wrap(topic)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// ErrIncomplete reports that everything was carried except what Report.Missing names.
+// ErrIncomplete reports that everything was carried except what Report.Missing lists.
 var ErrIncomplete = errors.New("not everything was carried")
 
 // Options are the settings of Run, Export and Import. The zero value carries everything.
@@ -62,8 +62,8 @@ func Endpoint(c *pocketmq.Cluster) pocketmq.AdminConfig {
 	return pocketmq.AdminConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Credentials: c.Credentials()}
 }
 
-// patience is how long Run starts over without copying anything, as during a failover.
-const patience = 45 * time.Second
+// stallTimeout is how long Run retries without copying anything, as during a failover.
+const stallTimeout = 45 * time.Second
 
 // Run copies topics, consumer group settings, messages, offsets, scheduled messages, retries
 // and dead letters. It changes nothing at the source. With access control it needs an admin
@@ -91,27 +91,28 @@ func Run(ctx context.Context, from, to pocketmq.AdminConfig, opts Options) (*Rep
 		return nil, err
 	}
 	defer target.close()
-	t := newTally(opts)
+	rep := newReporter(opts)
 	for since := time.Now(); ; {
-		copied := t.copies()
-		m := &migration{Options: opts, source: source, target: target, tally: t}
+		copied := rep.copies()
+		m := &migration{Options: opts, source: source, target: target, reporter: rep}
 		err := m.run(ctx)
 		if err == nil {
-			return t.report()
+			return rep.report()
 		}
-		if t.copies() > copied {
+		if rep.copies() > copied {
 			since = time.Now()
 		}
 		reached := errors.Is(err, protocol.ErrNotMaster) || source.loaded && target.loaded
-		if ctx.Err() != nil || !reached || !temporary(err) && !errors.Is(err, errUnsurveyed) || time.Since(since) > patience {
+		retriable := temporary(err) || errors.Is(err, errUnscanned)
+		if ctx.Err() != nil || !reached || !retriable || time.Since(since) > stallTimeout {
 			return nil, withCause(ctx, err)
 		}
-		target.log.Warn("migration starts over", "err", err)
+		target.log.Warn("migration restarts", "err", err)
 		target.reconnect() // the broker then abandons the sends that it has not accepted yet
-		if err := node.Sleep(ctx, settleTime); err != nil {
+		if err := node.Sleep(ctx, restartDelay); err != nil {
 			return nil, err
 		}
-		t.restart()
+		rep.restart()
 	}
 }
 

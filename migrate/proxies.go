@@ -8,7 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// In cluster mode, RocketMQ's proxies do not tell the brokers of their consumers. They share each
+// In cluster mode, RocketMQ's proxies do not report their consumers to the brokers. They share each
 // heartbeat with other proxies through a topic. Java: HeartbeatSyncer.
 const (
 	heartbeatTopic = "DefaultHeartBeatSyncerTopic"
@@ -26,9 +26,9 @@ type heartbeat struct {
 }
 
 // proxied returns the topics of the consumers behind proxies, by consumer group. Names have their namespace.
-func (s *site) proxied(ctx context.Context) (map[string][]string, error) {
+func (cl *cluster) proxied(ctx context.Context) (map[string][]string, error) {
 	var readers []*reader
-	for _, b := range s.brokers {
+	for _, b := range cl.brokers {
 		for id := range b.otherTopics[heartbeatTopic] {
 			recent, err := call(ctx, b, &protocol.SearchOffsetRequest{Topic: heartbeatTopic, QueueID: id, Time: time.Now().Add(-heartbeatExpiry)})
 			if err != nil {
@@ -48,7 +48,7 @@ func (s *site) proxied(ctx context.Context) (map[string][]string, error) {
 		}
 		var h heartbeat
 		if err := json.Unmarshal(rec.Body(), &h); err != nil {
-			return s.errorf("%s: read the proxy's heartbeat at offset %d of %s: %w", s.role, rec.offset, heartbeatTopic, err)
+			return cl.errorf("%s: read the proxy's heartbeat at offset %d of %s: %w", cl.role, rec.offset, heartbeatTopic, err)
 		}
 		latest[[2]string{h.Group, h.Client}] = h
 		return nil

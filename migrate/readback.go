@@ -7,120 +7,120 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// arrival compares a target queue with the source. Besides the copies of its stream, it may hold
+// queueCheck compares a target queue with the source. Besides the copies of its copier, it may hold
 // originals and timers that are in any of the topic's source queues.
-type arrival struct {
+type queueCheck struct {
 	queue
-	m      *migration
-	stream *stream // nil if no source queue is copied to it
-	homes  []*home
+	m            *migration
+	copier       *queueCopier // nil if no source queue is copied to it
+	originQueues []*originQueue
 
-	placed  []*placement
+	offsets []*targetOffset
 	expired bool  // it has lost messages to retention
 	others  int64 // messages that the source has never had, or has lost
 
-	seen       frontier
+	seen       watermark
 	duplicates int64
 }
 
-func (m *migration) newArrival(q queue) *arrival {
-	a := &arrival{queue: q, m: m}
-	for _, s := range m.streams[q.topic] {
-		if s.to == q {
-			a.stream = s
+func (m *migration) newQueueCheck(q queue) *queueCheck {
+	check := &queueCheck{queue: q, m: m}
+	for _, qc := range m.copiers[q.topic] {
+		if qc.to == q {
+			check.copier = qc
 		}
-		for _, h := range s.homes {
-			if h.queue == q {
-				a.homes = append(a.homes, h)
+		for _, oq := range qc.originQueues {
+			if oq.queue == q {
+				check.originQueues = append(check.originQueues, oq)
 			}
 		}
 	}
-	return a
+	return check
 }
 
 // match is what the source knows of a message at the target.
 type match struct {
-	marks     []*mark // of its source queue; nil if it is in none
+	consumers []*groupProgress // of its source queue; nil if it is in none
 	offset    int64
 	atSource  bool // stored or scheduled
-	counted   bool // it is a copy that the stream expects
+	counted   bool // it is a copy that the copier expects
 	duplicate bool
 }
 
-func (a *arrival) match(rec record) match {
+func (check *queueCheck) match(rec record) match {
 	o := rec.origin()
-	if s := a.stream; s != nil && o.token != "" && o.lineage == s.lineage() {
-		if !a.seen.advance(rec.sampleOfCopy(o)) {
-			a.duplicates++
+	if qc := check.copier; qc != nil && o.token != "" && o.sourceID == qc.sourceID() {
+		if !check.seen.advance(rec.originalFingerprint(o)) {
+			check.duplicates++
 			return match{duplicate: true}
 		}
-		s.copiesEnd = max(s.copiesEnd, rec.offset+1)
-		if o.offset < s.reader.end && !s.copied.replaced(o) {
-			kept := o.offset >= s.reader.first
-			return match{marks: s.marks, offset: o.offset, atSource: kept, counted: kept}
+		qc.copiesEnd = max(qc.copiesEnd, rec.offset+1)
+		if o.offset < qc.reader.end && !qc.copied.replaced(o) {
+			kept := o.offset >= qc.reader.first
+			return match{consumers: qc.consumers, offset: o.offset, atSource: kept, counted: kept}
 		}
 	}
-	for _, h := range a.homes {
-		if offset, ok := h.sourceOf(rec.offset); ok {
-			return match{marks: h.holder.marks, offset: offset, atSource: true}
+	for _, oq := range check.originQueues {
+		if offset, ok := oq.sourceOf(rec.offset); ok {
+			return match{consumers: oq.copier.consumers, offset: offset, atSource: true}
 		}
 	}
-	if rec.isTimer(o) || o.token == "" && a.m.timers.hasImports.Load() {
-		switch t := a.m.timers.get(rec.timerID(o)); {
+	if rec.isTimer(o) || o.token == "" && check.m.timers.hasImports.Load() {
+		switch t := check.m.timers.get(rec.timerID(o)); {
 		case t != nil && t.queue.broker != nil:
-			return match{marks: a.m.marks[t.queue.key()], offset: t.offset, atSource: true}
+			return match{consumers: check.m.sourceProgress[t.queue.key()], offset: t.offset, atSource: true}
 		case t != nil && t.atSource:
 			return match{atSource: true}
 		}
 	}
-	a.others++
+	check.others++
 	return match{}
 }
 
 // readBack reads the queue, and finds the offsets of the groups in it.
-func (a *arrival) readBack(ctx context.Context) error {
-	r, err := a.reader(ctx, 0)
+func (check *queueCheck) readBack(ctx context.Context) error {
+	r, err := check.reader(ctx, 0)
 	if err != nil {
 		return err
 	}
-	s := a.stream
-	if s == nil { // the groups of the topic, without offsets
-		s = &stream{passed: make(map[string]int64)}
-		for name := range a.m.readers[a.topic] {
-			if g := a.m.groups[name]; g != nil {
-				s.marks = append(s.marks, &mark{group: g, name: name, popped: g.modes[a.topic].Pop, unstarted: true})
+	qc := check.copier
+	if qc == nil { // the groups of the topic, without offsets
+		qc = &queueCopier{skippedBelow: make(map[string]int64)}
+		for name := range check.m.readers[check.topic] {
+			if g := check.m.groups[name]; g != nil {
+				qc.consumers = append(qc.consumers, &groupProgress{group: g, name: name, popped: g.modes[check.topic].Pop, unstarted: true})
 			}
 		}
 	}
-	r.end, a.expired = max(r.end, s.copiesEnd), r.first > 0 // the last copies may not be indexed yet
-	r.track(a.m.tally)
-	a.m.total.Add(-s.expected)
-	if a.placed, err = newPlacements(ctx, a.queue, s.marks); err != nil {
+	r.end, check.expired = max(r.end, qc.copiesEnd), r.first > 0 // the last copies may not be indexed yet
+	r.track(check.m.reporter)
+	check.m.total.Add(-qc.expected)
+	if check.offsets, err = newTargetOffsets(ctx, check.queue, qc.consumers); err != nil {
 		return err
 	}
 	if err := r.each(ctx, func(rec record) error {
-		found := a.match(rec)
+		found := check.match(rec)
 		if found.counted {
-			s.found++
+			qc.found++
 		}
-		for _, p := range a.placed {
-			p.compare(rec, found, s.passed[p.name])
+		for _, p := range check.offsets {
+			p.compare(rec, found, qc.skippedBelow[p.name])
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
-	if a.duplicates > 0 {
-		a.m.warn("the target's %v has %d duplicates: a send was stored long after it had failed, or two runs have overlapped", a.queue, a.duplicates)
+	if check.duplicates > 0 {
+		check.m.warn("the target's %v has %d duplicates: a send was stored long after it had failed, or two runs have overlapped", check.queue, check.duplicates)
 	}
-	for _, p := range a.placed {
+	for _, p := range check.offsets {
 		switch {
-		case p.absent <= 0 || !a.expired || a.compacted() || p.released(a.topic, a.m.source):
-		case p.from > s.passed[p.name] && p.from >= r.first:
-			p.ahead += p.absent
+		case p.missing <= 0 || !check.expired || check.compacted() || p.released(check.topic, check.m.source):
+		case p.from > qc.skippedBelow[p.name] && p.from >= r.first:
+			p.ahead += p.missing
 		default:
-			a.m.miss("group %s does not get %d messages of %v: the target has deleted their copies; delete the topic there, raise the retention and run again",
-				p.name, p.absent, s.from)
+			check.m.reportMissing("group %s does not get %d messages of %v: the target has deleted their copies; delete the topic there, raise the retention and run again",
+				p.name, p.missing, qc.from)
 		}
 		next := r.end
 		p.queueEnd = r.end
@@ -128,34 +128,34 @@ func (a *arrival) readBack(ctx context.Context) error {
 			next = p.first.offset
 		}
 		if p.commits && next > max(p.from, 0) {
-			s.passed[p.name] = next
-		} else if p.from < s.passed[p.name] { // it was reset at the target
-			s.passed[p.name] = max(p.from, 0)
+			qc.skippedBelow[p.name] = next
+		} else if p.from < qc.skippedBelow[p.name] { // it was reset at the target
+			qc.skippedBelow[p.name] = max(p.from, 0)
 		}
 	}
 	return nil
 }
 
-// compare adds a message to the placement, and counts it if the group would get it at one side only.
-func (p *placement) compare(rec record, found match, passed int64) {
+// compare passes a message to add, and counts it if the group would get it at one side only.
+func (p *targetOffset) compare(rec record, found match, passed int64) {
 	u, open := (*unfinished)(nil), !found.duplicate
-	i := slices.IndexFunc(found.marks, func(k *mark) bool { return k.name == p.name })
+	i := slices.IndexFunc(found.consumers, func(gp *groupProgress) bool { return gp.name == p.name })
 	if i >= 0 {
-		k := found.marks[i]
-		if u, open = k.state(rec, found.offset); u != nil {
-			u.placed.Store(true)
+		gp := found.consumers[i]
+		if u, open = gp.state(rec, found.offset); u != nil {
+			u.atTarget.Store(true)
 		}
-		p.commits = p.commits || !k.unstarted
+		p.commits = p.commits || !gp.unstarted
 	}
 	if open && found.counted {
-		p.absent--
+		p.missing--
 	}
 	switch {
 	case !open:
 	case rec.offset >= p.from && !found.atSource:
 		p.extra++
 	case rec.offset >= p.from || i < 0 || !found.atSource:
-	case u != nil && !p.to.current: // an earlier run has made it a retry
+	case u != nil && !p.to.hasMigrationAPI: // an earlier run has made it a retry
 	case rec.offset < passed:
 		p.reset++
 	default:
@@ -175,9 +175,9 @@ func (t table) put(rec record) {
 	}
 }
 
-// compareTable names the keys of a compacted topic whose values differ at the two sides.
+// compareTable reports the keys of a compacted topic whose values differ at the two sides.
 func (m *migration) compareTable(topic string, ctx context.Context) error {
-	if !slices.ContainsFunc(m.streams[topic], func(s *stream) bool { return s.from.compacted() }) {
+	if !slices.ContainsFunc(m.copiers[topic], func(qc *queueCopier) bool { return qc.from.compacted() }) {
 		return nil
 	}
 	var readers []*reader
@@ -197,12 +197,12 @@ func (m *migration) compareTable(topic string, ctx context.Context) error {
 	}
 	for key := range got {
 		if _, ok := want[key]; !ok {
-			m.missMessage("table %s: the key %.130q is only at the target; delete it there", topic, key)
+			m.reportMissingMessage("table %s: the key %.130q is only at the target; delete it there", topic, key)
 		}
 	}
 	for key, sum := range want {
 		if other, ok := got[key]; !ok || other != sum {
-			m.missMessage("table %s: the key %.130q has another value at the target, or none; write it again", topic, key)
+			m.reportMissingMessage("table %s: the key %.130q has another value at the target, or none; write it again", topic, key)
 		}
 	}
 	return nil

@@ -34,21 +34,21 @@ func (q queue) end(ctx context.Context) (int64, error) {
 	return r.Offset, nil
 }
 
-// reader reads a range of a queue without a trace in any consumer group.
+// reader reads a range of a queue without changing any consumer group.
 type reader struct {
 	queue
 	first, next, end int64    // next is that of the next pull
-	fetched, room    []record // room is the memory of fetched
+	fetched, buf     []record // room is the memory of fetched
 	// corrupt, if set, is called for each record that the broker cannot read.
 	corrupt func(offset int64, err error)
 	// progress, if set, counts the offsets that are read.
-	progress *tally
+	progress *reporter
 }
 
 // track makes the rest of the reader's range count as progress.
-func (r *reader) track(t *tally) {
-	r.progress = t
-	t.total.Add(max(r.end-r.next, 0))
+func (r *reader) track(rep *reporter) {
+	r.progress = rep
+	rep.total.Add(max(r.end-r.next, 0))
 }
 
 // extend moves the end to that of the queue.
@@ -61,10 +61,10 @@ func (r *reader) extend(ctx context.Context) error {
 	return err
 }
 
-// nameCorrupt makes corrupt records count as not carried.
-func (r *reader) nameCorrupt(t *tally) {
+// reportCorrupt makes corrupt records count as missing.
+func (r *reader) reportCorrupt(rep *reporter) {
 	r.corrupt = func(offset int64, err error) {
-		t.missMessage("the message at offset %d of %v: %v", offset, r.queue, err)
+		rep.reportMissingMessage("the message at offset %d of %v: %v", offset, r.queue, err)
 	}
 }
 
@@ -118,7 +118,7 @@ func (r *reader) each(ctx context.Context, f func(record) error) error {
 func (r *reader) peek(ctx context.Context) (record, error) {
 	for len(r.fetched) == 0 {
 		if r.next >= r.end {
-			r.fetched, r.room = nil, nil
+			r.fetched, r.buf = nil, nil
 			return record{}, nil
 		}
 		from := r.next
@@ -213,8 +213,8 @@ func isCorrupt(err error) bool {
 
 // take keeps the messages of a pull that lie in the reader's range.
 func (r *reader) take(records [][]byte) {
-	r.fetched = r.room[:0]
-	defer func() { r.room = r.fetched }()
+	r.fetched = r.buf[:0]
+	defer func() { r.buf = r.fetched }()
 	for i, raw := range records {
 		v, err := message.ParseView(raw)
 		if err == nil && !client.IsInnerBatch(v) {

@@ -10,10 +10,10 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// repeatRecalls recalls the target's copies of the timers that were recalled at the source after
+// replayRecalls recalls the target's copies of the timers that were recalled at the source after
 // an earlier run. warnOfPending counts those that remain.
-func (m *migration) repeatRecalls(ctx context.Context) error {
-	gone := func(t *timer) bool { return t != nil && !t.atSource && m.carries(t.pendingIn) }
+func (m *migration) replayRecalls(ctx context.Context) error {
+	gone := func(t *timer) bool { return t != nil && !t.atSource && m.migrates(t.pendingIn) }
 	if m.DryRun || !slices.ContainsFunc(slices.Collect(maps.Values(m.timers.atTarget)), gone) {
 		return nil
 	}
@@ -43,10 +43,10 @@ func (m *migration) repeatRecalls(ctx context.Context) error {
 	return nil
 }
 
-// hasScheduled reports whether the site's log has the original of a timer. That tells a recalled
+// hasScheduled reports whether the cluster's log has the original of a timer. That distinguishes a recalled
 // one from an import, and from a timer of another source.
-func (s *site) hasScheduled(ctx context.Context, topic string, o origin) (bool, error) {
-	b := s.broker(o.scheduledBy)
+func (cl *cluster) hasScheduled(ctx context.Context, topic string, o origin) (bool, error) {
+	b := cl.broker(o.scheduledBy)
 	if b == nil || !b.listsTimers() {
 		return false, nil
 	}

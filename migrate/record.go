@@ -104,9 +104,9 @@ func (r record) timerID(o origin) timerID {
 
 // origin is the value of message.PropMigratedFrom; zero if a message is not a copy.
 //
-//	check:lineage:queue:offset:stored:light:broker    the copy of a message in a queue
+//	check:token:queue:offset:stored:light:broker      the copy of a message in a queue
 //	check:timerID@position@broker                     the copy of a scheduled message
-//	check:timerID                                     the same without its place, or a copy that has filled a gap
+//	check:timerID                                     the same without its location, or a copy that has filled a gap
 //	check:import                                      a line that Import has stored with its ID
 //
 // Import appends "#n" to the last two if n earlier lines had the same topic, ID and attempts.
@@ -114,7 +114,7 @@ func (r record) timerID(o origin) timerID {
 // Retries, dead letters and forwarded messages inherit the property. The check covers the topic,
 // the born time and the attempts, so that they are not mistaken for copies.
 type origin struct {
-	lineage
+	sourceID
 	offset, stored int64  // at the source; Unix milliseconds
 	light          string // the source's message.PropInnerMultiQueueOffset
 	timer          timerID
@@ -126,9 +126,9 @@ type origin struct {
 
 const importedText = "import"
 
-// lineage names a source queue. token tells it from queues with the same name in other clusters,
+// sourceID names a source queue. token distinguishes it from queues with the same name in other clusters,
 // and from that of a topic created again.
-type lineage struct {
+type sourceID struct {
 	token, broker string
 	queue         int
 }
@@ -211,56 +211,60 @@ func (r record) origin() (o origin) {
 	return o
 }
 
-// sample is what a copy tells about its original, enough to recognize it.
-type sample struct {
+// fingerprint identifies an original message. It can be computed from a copy too.
+type fingerprint struct {
 	Offset, Stored, Born int64
 	CRC                  uint32
 }
 
-func (r record) sampleOfCopy(o origin) sample {
-	return sample{o.offset, o.stored, r.BornTime(), r.BodyCRC()}
+func (r record) originalFingerprint(o origin) fingerprint {
+	return fingerprint{o.offset, o.stored, r.BornTime(), r.BodyCRC()}
 }
 
-func (r record) sample() sample { return sample{r.offset, r.StoreTime(), r.BornTime(), r.BodyCRC()} }
+func (r record) fingerprint() fingerprint {
+	return fingerprint{r.offset, r.StoreTime(), r.BornTime(), r.BodyCRC()}
+}
 
-// frontier is how far a source queue has been copied. The zero value covers nothing.
-type frontier struct {
-	Last   sample
+// watermark marks the last copied message of a source queue. The zero value covers nothing.
+type watermark struct {
+	Last   fingerprint
 	Latest int64 // store time; later than Last's if the source's clock was set back
 }
 
-// covers reports whether a message has been copied. Its offset alone does not tell: a master
+// covers reports whether a message has been copied. Its offset alone is not enough: a master
 // that has lost the end of its log uses offsets again.
-func (f frontier) covers(s sample) bool { return s.Offset <= f.Last.Offset && s.Stored <= f.Latest }
+func (w watermark) covers(s fingerprint) bool {
+	return s.Offset <= w.Last.Offset && s.Stored <= w.Latest
+}
 
-// advance moves f to a message, and reports false if it was covered already.
-func (f *frontier) advance(s sample) bool {
-	if f.covers(s) {
+// advance moves w to a message, and reports false if it was covered already.
+func (w *watermark) advance(s fingerprint) bool {
+	if w.covers(s) {
 		return false
 	}
-	f.Last, f.Latest = s, max(f.Latest, s.Stored)
+	w.Last, w.Latest = s, max(w.Latest, s.Stored)
 	return true
 }
 
-// rewind is a point from which a source queue has used offsets again.
-type rewind struct{ offset, latest int64 } // latest is the store time of the last lost message
+// truncation is a point from which a source queue has used offsets again.
+type truncation struct{ offset, latest int64 } // latest is the store time of the last lost message
 
-// trail is a frontier with the rewinds that it has passed.
-type trail struct {
-	frontier
-	rewinds []rewind
+// copyHistory is a watermark with the truncations of the source that precede it.
+type copyHistory struct {
+	watermark
+	truncations []truncation
 }
 
-func (t *trail) advance(s sample) bool {
-	if t.Latest > 0 && s.Offset <= t.Last.Offset && !t.covers(s) {
-		t.rewinds = append(t.rewinds, rewind{s.Offset, t.Latest})
+func (h *copyHistory) advance(s fingerprint) bool {
+	if h.Latest > 0 && s.Offset <= h.Last.Offset && !h.covers(s) {
+		h.truncations = append(h.truncations, truncation{s.Offset, h.Latest})
 	}
-	return t.frontier.advance(s)
+	return h.watermark.advance(s)
 }
 
 // replaced reports whether another message has taken the offset of a copy's original.
-func (t *trail) replaced(o origin) bool {
-	return slices.ContainsFunc(t.rewinds, func(r rewind) bool { return o.offset >= r.offset && o.stored <= r.latest })
+func (h *copyHistory) replaced(o origin) bool {
+	return slices.ContainsFunc(h.truncations, func(r truncation) bool { return o.offset >= r.offset && o.stored <= r.latest })
 }
 
 // isControl reports whether a property instructed the source's broker, or describes where it
@@ -285,23 +289,23 @@ type outgoing struct {
 	born                    int64 // Unix milliseconds
 	flag, sysFlag, attempts int32
 	body, properties        []byte
-	alone                   bool // it cannot be part of a batch
+	unbatched               bool // it cannot be part of a batch
 	line                    int  // of Import's input; 0 in a run
 }
 
 // propPriority selects the queue of a message, whichever its sender names.
 const propPriority = "_SYS_MSG_PRIORITY_"
 
-// copyOf returns the copy of a record from a site for a queue, without its origin. The
+// copyOf returns the copy of a record from a cluster for a queue, without its origin. The
 // properties are appended to buf.
-func copyOf(r record, from *site, to queue, buf []byte) outgoing {
+func copyOf(r record, from *cluster, to queue, buf []byte) outgoing {
 	out := outgoing{
 		born: r.BornTime(), flag: r.Flag(), attempts: r.ReconsumeTimes(), body: r.Body(),
 		sysFlag: r.SysFlag() & (message.FlagCompressed | message.FlagCompressionMask), properties: buf,
 	}
 	for name, value := range message.Properties(string(r.Properties())) {
 		if !isControl(name) {
-			out.addProperty(name, from.plainNames(name, value), to)
+			out.addProperty(name, from.stripNamespace(name, value), to)
 		}
 	}
 	if !r.hasKey {
@@ -317,20 +321,20 @@ func (out *outgoing) addProperty(name, value string, to queue) {
 		if n, _ := strconv.Atoi(value); min(n, to.topics[to.topic].WriteQueues-1) != to.id && !message.HoldsCopies(to.topic) {
 			return
 		}
-		out.alone = true
+		out.unbatched = true
 	case message.PropInnerMultiDispatch:
 		if message.HoldsCopies(to.topic) { // the original has entered the light queues
 			return
 		}
-		out.alone = out.alone || to.apache
+		out.unbatched = out.unbatched || to.apache
 	}
 	out.properties = message.AppendProperty(out.properties, name, renamed(name, value, to.ns.Wrap))
 }
 
-// plainNames removes the site's namespace from the topics in a property.
-func (s *site) plainNames(name, value string) string {
+// stripNamespace removes the cluster's namespace from the topics in a property.
+func (cl *cluster) stripNamespace(name, value string) string {
 	return renamed(name, value, func(topic string) string {
-		plain, _ := s.ns.Unwrap(topic)
+		plain, _ := cl.ns.Unwrap(topic)
 		return plain
 	})
 }
@@ -346,7 +350,7 @@ func renamed(name, value string, rename func(string) string) string {
 	return strings.Join(topics, ",")
 }
 
-// sign adds the origin of a copy for a topic.
-func (out *outgoing) sign(topic string, o origin) {
+// setOrigin adds the origin of a copy for a topic.
+func (out *outgoing) setOrigin(topic string, o origin) {
 	out.properties = o.appendProperty(out.properties, originCheck(topic, out.born, out.attempts))
 }

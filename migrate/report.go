@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 )
 
-// maxNamed limits the messages that a report names one by one.
-const maxNamed = 100
+// maxListed limits the messages that a report lists one by one.
+const maxListed = 100
 
-// tally collects a Report. Safe for concurrent use.
-type tally struct {
+// reporter collects a Report. Safe for concurrent use.
+type reporter struct {
 	progress    func(done, total int64)
 	reporting   chan struct{} // capacity 1: held during a call of progress
 	done, total atomic.Int64
@@ -21,36 +21,36 @@ type tally struct {
 	topics            map[string]*TopicCounts
 	groups            map[string]*GroupCounts
 	missing, warnings map[string]bool
-	named             int // messages in missing
+	missingMessages   int // messages in missing
 }
 
-func newTally(opts Options) *tally {
-	t := &tally{progress: opts.Progress, reporting: make(chan struct{}, 1), topics: make(map[string]*TopicCounts)}
-	t.restart()
-	return t
+func newReporter(opts Options) *reporter {
+	rep := &reporter{progress: opts.Progress, reporting: make(chan struct{}, 1), topics: make(map[string]*TopicCounts)}
+	rep.restart()
+	return rep
 }
 
 // restart forgets everything but the numbers of copies.
-func (t *tally) restart() {
-	for _, c := range t.topics {
+func (rep *reporter) restart() {
+	for _, c := range rep.topics {
 		c.Messages, c.Scheduled = Count{Copied: c.Messages.Copied}, Count{Copied: c.Scheduled.Copied}
 	}
-	t.groups = make(map[string]*GroupCounts)
-	t.missing = make(map[string]bool)
-	t.warnings = make(map[string]bool)
-	t.named = 0
-	t.done.Store(0)
-	t.total.Store(0)
+	rep.groups = make(map[string]*GroupCounts)
+	rep.missing = make(map[string]bool)
+	rep.warnings = make(map[string]bool)
+	rep.missingMessages = 0
+	rep.done.Store(0)
+	rep.total.Store(0)
 }
 
 // advance counts messages that were read.
-func (t *tally) advance(n int64) {
-	t.done.Add(n)
-	if t.progress != nil {
-		t.reporting <- struct{}{}
-		defer func() { <-t.reporting }()
-		done := t.done.Load() // first: total has grown before it
-		t.progress(done, t.total.Load())
+func (rep *reporter) advance(n int64) {
+	rep.done.Add(n)
+	if rep.progress != nil {
+		rep.reporting <- struct{}{}
+		defer func() { <-rep.reporting }()
+		done := rep.done.Load() // first: total has grown before it
+		rep.progress(done, rep.total.Load())
 	}
 }
 
@@ -60,71 +60,71 @@ func (c *Count) add(o Count) {
 	c.Copied += o.Copied
 }
 
-func (t *tally) count(topic string, messages, scheduled Count) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.topics[topic] == nil {
-		t.topics[topic] = &TopicCounts{Topic: topic}
+func (rep *reporter) count(topic string, messages, scheduled Count) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	if rep.topics[topic] == nil {
+		rep.topics[topic] = &TopicCounts{Topic: topic}
 	}
-	t.topics[topic].Messages.add(messages)
-	t.topics[topic].Scheduled.add(scheduled)
+	rep.topics[topic].Messages.add(messages)
+	rep.topics[topic].Scheduled.add(scheduled)
 }
 
-func (t *tally) countGroup(group string, source, target int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.groups[group] == nil {
-		t.groups[group] = &GroupCounts{Group: group}
+func (rep *reporter) countGroup(group string, source, target int64) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	if rep.groups[group] == nil {
+		rep.groups[group] = &GroupCounts{Group: group}
 	}
-	t.groups[group].Source += source
-	t.groups[group].Target += target
+	rep.groups[group].Source += source
+	rep.groups[group].Target += target
 }
 
-func (t *tally) copies() (n int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, c := range t.topics {
+func (rep *reporter) copies() (n int64) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	for _, c := range rep.topics {
 		n += c.Messages.Copied + c.Scheduled.Copied
 	}
 	return n
 }
 
-func (t *tally) miss(format string, args ...any) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.missing[fmt.Sprintf(format, args...)] = true
+func (rep *reporter) reportMissing(format string, args ...any) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	rep.missing[fmt.Sprintf(format, args...)] = true
 }
 
-// missMessage is miss for one of possibly very many messages.
-func (t *tally) missMessage(format string, args ...any) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.named++
-	if t.named <= maxNamed {
-		t.missing[fmt.Sprintf(format, args...)] = true
+// reportMissingMessage is reportMissing for one of possibly very many messages.
+func (rep *reporter) reportMissingMessage(format string, args ...any) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	rep.missingMessages++
+	if rep.missingMessages <= maxListed {
+		rep.missing[fmt.Sprintf(format, args...)] = true
 	}
 }
 
-func (t *tally) warn(format string, args ...any) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.warnings[fmt.Sprintf(format, args...)] = true
+func (rep *reporter) warn(format string, args ...any) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	rep.warnings[fmt.Sprintf(format, args...)] = true
 }
 
 // report returns the result once all work has ended.
-func (t *tally) report() (*Report, error) {
+func (rep *reporter) report() (*Report, error) {
 	r := &Report{
 		Topics: []TopicCounts{}, Groups: []GroupCounts{},
-		Missing: append([]string{}, sortedKeys(t.missing)...), Warnings: append([]string{}, sortedKeys(t.warnings)...),
+		Missing: append([]string{}, sortedKeys(rep.missing)...), Warnings: append([]string{}, sortedKeys(rep.warnings)...),
 	}
-	for _, name := range sortedKeys(t.topics) {
-		r.Topics = append(r.Topics, *t.topics[name])
+	for _, name := range sortedKeys(rep.topics) {
+		r.Topics = append(r.Topics, *rep.topics[name])
 	}
-	for _, name := range sortedKeys(t.groups) {
-		r.Groups = append(r.Groups, *t.groups[name])
+	for _, name := range sortedKeys(rep.groups) {
+		r.Groups = append(r.Groups, *rep.groups[name])
 	}
-	if t.named > maxNamed {
-		r.Missing = append(r.Missing, fmt.Sprintf("%d more messages", t.named-maxNamed))
+	if rep.missingMessages > maxListed {
+		r.Missing = append(r.Missing, fmt.Sprintf("%d more messages", rep.missingMessages-maxListed))
 	}
 	switch n := len(r.Missing); {
 	case n > 1:

@@ -116,7 +116,7 @@ func TestALaterRunCopiesWhatTheTargetHadRefused(t *testing.T) {
 		assert.Equal(t, count(6, 4, 2), counts(t, report, "orders").Messages)
 		report = from.moveTo(to)
 		assert.Equal(t, count(6, 6, 2), counts(t, report, "orders").Messages)
-		assert.Equal(t, []string{"topic orders: messages that an earlier run has not carried are stored after their successors"}, report.Warnings)
+		assert.Equal(t, []string{"topic orders: messages that an earlier run has not copied are stored after their successors"}, report.Warnings)
 		report = from.moveTo(to)
 		assert.Equal(t, count(6, 6, 0), counts(t, report, "orders").Messages)
 		assert.Empty(t, report.Warnings)

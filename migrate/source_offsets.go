@@ -10,35 +10,35 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// mark is a group's progress in a source queue.
-type mark struct {
+// groupProgress is a group's progress in a source queue.
+type groupProgress struct {
 	*group
 	name string
 
-	end       int64 // every message below it is finished, except those in open and group.retries
-	open      map[int64]*unfinished
-	popped    bool // the group uses POP
-	unstarted bool // the group has no offset in the queue, and gets none at the target
+	end        int64 // every message below it is finished, except those in unfinished and group.retries
+	unfinished map[int64]*unfinished
+	popped     bool // the group uses POP
+	unstarted  bool // the group has no offset in the queue, and gets none at the target
 
 	remaining int64 // unfinished messages that were read
-	absent    int64 // those that should have a copy at the target, and were not read back
+	missing   int64 // those that should have a copy at the target, and were not read back
 }
 
 // unfinished is a message that a group has received and will receive again.
 type unfinished struct {
 	attempts int32       // that are used up, besides the message's own ReconsumeTimes
 	due      time.Time   // zero = at once
-	placed   atomic.Bool // the target has the message; only of group.retries
+	atTarget atomic.Bool // the target has the message; only of group.retries
 }
 
-// state reports whether the group has still to finish the message at a source offset. u is nil
+// state reports whether the group has yet to finish the message at a source offset. u is nil
 // unless it has received the message before.
-func (k *mark) state(rec record, offset int64) (u *unfinished, open bool) {
-	if offset >= k.end {
+func (gp *groupProgress) state(rec record, offset int64) (u *unfinished, open bool) {
+	if offset >= gp.end {
 		return nil, true
 	}
-	if u = k.open[offset]; u == nil && len(k.retries) > 0 {
-		u = k.retries[[2]string{rec.topic, rec.id()}]
+	if u = gp.unfinished[offset]; u == nil && len(gp.retries) > 0 {
+		u = gp.retries[[2]string{rec.topic, rec.id()}]
 	}
 	return u, u != nil
 }
@@ -58,30 +58,30 @@ func (q queue) committed(ctx context.Context, group string) (int64, error) {
 	return r.Offset, nil
 }
 
-// readMarks reads the progress of the groups, with that beyond their committed offsets.
-func (m *migration) readMarks(ctx context.Context) error {
-	m.marks = make(map[message.Queue][]*mark)
-	type placed struct {
-		*mark
+// readProgress reads the progress of the groups, with that beyond their committed offsets.
+func (m *migration) readProgress(ctx context.Context) error {
+	m.sourceProgress = make(map[message.Queue][]*groupProgress)
+	type queueProgress struct {
+		*groupProgress
 		queue
 	}
-	var all []placed
+	var all []queueProgress
 	for _, name := range sortedKeys(m.groups) {
 		g := m.groups[name]
 		for q, offset := range g.offsets {
-			k := &mark{group: g, name: name, end: offset, open: make(map[int64]*unfinished), popped: g.modes[q.topic].Pop}
-			m.marks[q.key()], all = append(m.marks[q.key()], k), append(all, placed{k, q})
+			gp := &groupProgress{group: g, name: name, end: offset, unfinished: make(map[int64]*unfinished), popped: g.modes[q.topic].Pop}
+			m.sourceProgress[q.key()], all = append(m.sourceProgress[q.key()], gp), append(all, queueProgress{gp, q})
 		}
 		m.addReader(name, message.RetryTopic(name)) // also before its first commit there
 		for topic := range g.reads {
 			for _, q := range m.source.queues(topic) {
 				if _, started := g.offsets[q]; !started {
-					m.marks[q.key()] = append(m.marks[q.key()], &mark{group: g, name: name, open: make(map[int64]*unfinished), unstarted: true})
+					m.sourceProgress[q.key()] = append(m.sourceProgress[q.key()], &groupProgress{group: g, name: name, unfinished: make(map[int64]*unfinished), unstarted: true})
 				}
 			}
 		}
 	}
-	if err := each(ctx, all, func(p placed, ctx context.Context) error { return p.readWindow(ctx, p.queue) }); err != nil {
+	if err := each(ctx, all, func(p queueProgress, ctx context.Context) error { return p.readWindow(ctx, p.queue) }); err != nil {
 		return err
 	}
 	for _, b := range m.source.brokers {
@@ -94,31 +94,31 @@ func (m *migration) readMarks(ctx context.Context) error {
 	return nil
 }
 
-// markOf returns a group's mark in a source queue.
-func (m *migration) markOf(name string, q message.Queue) *mark {
-	for _, k := range m.marks[q] {
-		if k.name == name {
-			return k
+// progressOf returns a group's progress in a source queue.
+func (m *migration) progressOf(name string, q message.Queue) *groupProgress {
+	for _, gp := range m.sourceProgress[q] {
+		if gp.name == name {
+			return gp
 		}
 	}
-	return &mark{group: m.groups[name], name: name, open: make(map[int64]*unfinished)} // without an offset, everything is unfinished
+	return &groupProgress{group: m.groups[name], name: name, unfinished: make(map[int64]*unfinished)} // without an offset, everything is unfinished
 }
 
 // readWindow adds what PocketMQ knows beyond the committed offset.
-func (k *mark) readWindow(ctx context.Context, q queue) error {
+func (gp *groupProgress) readWindow(ctx context.Context, q queue) error {
 	first := true
-	for r := (protocol.ListUnfinishedRequest{Group: q.ns.Wrap(k.name), Topic: q.wireTopic(), QueueID: q.id}); q.current; first = false {
+	for r := (protocol.ListUnfinishedRequest{Group: q.ns.Wrap(gp.name), Topic: q.wireTopic(), QueueID: q.id}); q.hasMigrationAPI; first = false {
 		page, err := call(ctx, q.broker, new(r))
 		if err != nil {
 			return err
 		}
 		if first {
-			k.end, k.popped = max(k.end, page.End), k.popped || page.Popped
+			gp.end, gp.popped = max(gp.end, page.End), gp.popped || page.Popped
 		} else if page.End == 0 { // the state has ended meanwhile
-			k.end = r.From
+			gp.end = r.From
 		}
 		for _, u := range page.Messages {
-			k.open[u.Offset] = &unfinished{attempts: u.Failures, due: u.Due}
+			gp.unfinished[u.Offset] = &unfinished{attempts: u.Failures, due: u.Due}
 		}
 		if r.From = page.Next; r.From == 0 {
 			break
@@ -134,12 +134,12 @@ func (m *migration) readPopState(ctx context.Context, b *broker) error {
 		m.warn("%s does not show which popped messages are unacknowledged: stop POP consumers for their invisible time before the last run", b.name)
 	}
 	if err := b.invisible(ctx, func(name string, q message.Queue, offset int64, u *unfinished) {
-		k := m.markOf(name, q)
-		k.open[offset], k.popped = u, true
+		gp := m.progressOf(name, q)
+		gp.unfinished[offset], gp.popped = u, true
 	}); err != nil {
 		return err
 	}
-	if err := b.scheduled(ctx, nil, func(s scheduled) error { // retries that an earlier move has brought
+	if err := b.scheduled(ctx, nil, func(s scheduled) error { // retries that an earlier migration has copied
 		if time.Until(s.due) > 0 {
 			m.addRetry(s.record, 0, s.due)
 		}
@@ -149,25 +149,25 @@ func (m *migration) readPopState(ctx context.Context, b *broker) error {
 	}
 	for retryTopic, c := range b.topics {
 		name, topic, ok := m.popRetriesIn(retryTopic)
-		if !ok || m.groups[name] == nil || !m.carries(topic) {
+		if !ok || m.groups[name] == nil || !m.migrates(topic) {
 			continue
 		}
 		for q := range m.groups[name].offsets {
 			if q.topic == topic {
-				m.markOf(name, q.key()).popped = true
+				m.progressOf(name, q.key()).popped = true
 			}
 		}
 		for id := range c.ReadQueues {
 			q := queue{b, retryTopic, id}
-			k := m.markOf(name, q.key())
-			from := k.end
-			for offset := range k.open {
+			gp := m.progressOf(name, q.key())
+			from := gp.end
+			for offset := range gp.unfinished {
 				from = min(from, offset)
 			}
 			if err := q.scan(ctx, from, func(rec record) error {
-				if u := k.open[rec.offset]; u != nil {
+				if u := gp.unfinished[rec.offset]; u != nil {
 					m.addRetry(rec, u.attempts, u.due)
-				} else if rec.offset >= k.end {
+				} else if rec.offset >= gp.end {
 					m.addRetry(rec, 0, time.Time{})
 				}
 				return nil

@@ -20,7 +20,7 @@ func (m *migration) readRecords(b *broker, c protocol.GroupConfig) {
 }
 
 // released reports whether the group has left a topic, and no longer keeps it.
-func (g *group) released(topic string, source *site) bool {
+func (g *group) released(topic string, source *cluster) bool {
 	if r, recorded := g.records[topic]; recorded {
 		return !groups.Keeps(r)
 	}
@@ -55,7 +55,7 @@ func (m *migration) beginSubscriptions(ctx context.Context) error {
 	}
 	return m.putRecords(ctx, func(group, topic string, r protocol.SubscriptionRecord) bool {
 		if m.targetKeeps == nil && r.State == protocol.SubscriptionDeclared {
-			m.warn("group %s: the target has no durable subscriptions, so the declared one to topic %s is not carried", group, topic)
+			m.warn("group %s: the target has no durable subscriptions, so the declared one to topic %s is not copied", group, topic)
 		}
 		return groups.Keeps(r)
 	})
@@ -91,7 +91,7 @@ func (m *migration) putRecords(ctx context.Context, wanted func(group, topic str
 			switch _, err := call(ctx, b, &q); {
 			case errors.Is(err, protocol.ErrIllegalOperation): // a consumer at the target has begun it
 			case rejected(err):
-				m.miss("the subscription of group %s to topic %s: %v", q.Group, q.Topic, err)
+				m.reportMissing("the subscription of group %s to topic %s: %v", q.Group, q.Topic, err)
 			case err != nil:
 				return fmt.Errorf("subscription of group %s to topic %s: %w", q.Group, q.Topic, err)
 			}

@@ -10,14 +10,14 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// placement finds a group's offset in a target queue. It is given the queue's messages in order,
-// and never passes one that the group has not finished. Finished messages after the first
+// targetOffset finds a group's offset in a target queue. It is given the queue's messages in order,
+// and never skips one that the group has not finished. Finished messages after the first
 // unfinished one form a window, so that they are not delivered again.
-type placement struct {
-	*mark    // one of the group's
-	to       queue
-	from     int64 // the group's offset at the target, or -1
-	queueEnd int64
+type targetOffset struct {
+	*groupProgress // one of the group's
+	to             queue
+	from           int64 // the group's offset at the target, or -1
+	queueEnd       int64
 
 	first    *entry  // the first unfinished message
 	entries  []entry // unfinished messages; the first `inWindow` lie below end
@@ -27,12 +27,12 @@ type placement struct {
 
 	commits bool // the group has an offset in a source queue of these messages
 
-	remaining, repeats int64
-	extra              int64 // remaining messages that are not at the source
+	remaining, redeliveries int64
+	extra                   int64 // remaining messages that are not at the source
 	// Messages that are unfinished at the source and lie below from: because a run has
-	// passed them, or because the group has consumed them at the target.
+	// skipped them, or because the group has consumed them at the target.
 	reset, ahead int64
-	forgotten    int64 // messages whose attempts count from 0 again
+	lostAttempts int64 // messages whose attempts count from 0 again
 }
 
 // entry is an unfinished message at the target.
@@ -45,14 +45,14 @@ type entry struct {
 
 // add takes the next message. Unless the broker stores windows, one
 // can only hold messages that the group has received before: they become retries.
-func (p *placement) add(rec record, u *unfinished, open bool) {
+func (p *targetOffset) add(rec record, u *unfinished, open bool) {
 	switch {
 	case rec.offset < p.from:
 		return
 	case !open && p.first == nil:
 		return
 	case !open && p.closed:
-		p.repeats++
+		p.redeliveries++
 		return
 	case !open:
 		p.inWindow, p.end = len(p.entries), rec.offset+1
@@ -68,17 +68,17 @@ func (p *placement) add(rec record, u *unfinished, open bool) {
 	}
 	if !p.closed {
 		isFull := len(p.entries) == protocol.MaxBatchAcks
-		canHold := p.to.current || u != nil && p.mayRetry()
+		canHold := p.to.hasMigrationAPI || u != nil && p.mayRetry()
 		p.closed = isFull || !canHold
 	}
 	if p.closed {
 		if e.failed {
-			p.forgotten++
+			p.lostAttempts++
 		}
 		return
 	}
 	// An ordered POP finishes nothing after its first message, so only this rule could reorder a key.
-	keyed := !p.to.current && rec.has(message.PropShardingKey)
+	keyed := !p.to.hasMigrationAPI && rec.has(message.PropShardingKey)
 	p.entries = append(p.entries, e)
 	if (e.failed || time.Until(e.due) > 0) && !keyed {
 		p.inWindow, p.end = len(p.entries), rec.offset+1
@@ -86,7 +86,7 @@ func (p *placement) add(rec record, u *unfinished, open bool) {
 }
 
 // mayRetry reports whether the group gets a message from a retry topic as it would from the queue.
-func (p *placement) mayRetry() bool {
+func (p *targetOffset) mayRetry() bool {
 	c := p.to.topics[p.to.topic]
 	_, hasPop := p.to.settings["reviveQueueNum"]
 	hasRetryTopic := p.to.apache && (!p.popped || hasPop) && p.config.RetryQueues > 0
@@ -97,64 +97,64 @@ func (p *placement) mayRetry() bool {
 	return !ordered
 }
 
-// placeGroups reads the target queues, counts the copies and commits the offsets. It returns the queues by topic.
-func (m *migration) placeGroups(ctx context.Context) (map[string][]*arrival, error) {
-	byTopic := make(map[string][]*arrival)
-	var arrivals []*arrival
+// translateOffsets reads the target queues, counts the copies and commits the offsets. It returns the queues by topic.
+func (m *migration) translateOffsets(ctx context.Context) (map[string][]*queueCheck, error) {
+	byTopic := make(map[string][]*queueCheck)
+	var checks []*queueCheck
 	for _, topic := range m.topics {
 		for _, q := range m.target.queues(topic) {
-			a := m.newArrival(q)
-			byTopic[topic], arrivals = append(byTopic[topic], a), append(arrivals, a)
+			check := m.newQueueCheck(q)
+			byTopic[topic], checks = append(byTopic[topic], check), append(checks, check)
 		}
 	}
-	if err := each(ctx, arrivals, (*arrival).readBack); err != nil {
+	if err := each(ctx, checks, (*queueCheck).readBack); err != nil {
 		return nil, err
 	}
-	all, err := m.placeInLightQueues(ctx)
+	all, err := m.translateLightOffsets(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, a := range arrivals {
-		all = append(all, a.placed...)
+	for _, check := range checks {
+		all = append(all, check.offsets...)
 	}
-	retries := &retrier{migration: m, surveyed: make(map[queue]bool)}
+	retries := &retrier{migration: m, scanned: make(map[queue]bool)}
 	for _, p := range all {
-		if p.end > 0 && !p.to.current {
-			if err := retries.empty(ctx, p); err != nil {
+		if p.end > 0 && !p.to.hasMigrationAPI {
+			if err := retries.sendWindow(ctx, p); err != nil {
 				return nil, err
 			}
 		}
 	}
 	m.reportGroups(all)
-	return byTopic, each(ctx, slices.DeleteFunc(all, func(p *placement) bool { return !p.commits }), m.commit)
+	return byTopic, each(ctx, slices.DeleteFunc(all, func(p *targetOffset) bool { return !p.commits }), m.commit)
 }
 
-// reportGroups names every difference between what a group gets at the two sides.
-func (m *migration) reportGroups(all []*placement) {
-	sums := make(map[string]*placement)
+// reportGroups reports every difference between what a group gets at the two sides.
+func (m *migration) reportGroups(all []*targetOffset) {
+	sums := make(map[string]*targetOffset)
 	for name := range m.groups {
-		sums[name] = new(placement)
+		sums[name] = new(targetOffset)
 	}
 	for _, p := range all {
 		if p.onlyLite(p.to.topic, m.source) {
 			continue
 		}
-		m.countGroup(p.name, 0, p.remaining+p.repeats)
+		m.countGroup(p.name, 0, p.remaining+p.redeliveries)
 		sum := sums[p.name]
-		sum.repeats += p.repeats
-		sum.forgotten += p.forgotten
+		sum.redeliveries += p.redeliveries
+		sum.lostAttempts += p.lostAttempts
 		sum.extra += p.extra
 		sum.reset, sum.ahead = sum.reset+p.reset, sum.ahead+p.ahead
 		for _, e := range p.entries[p.inWindow:] {
 			if e.failed {
-				sum.forgotten++
+				sum.lostAttempts++
 			}
 		}
 	}
 	for name, g := range m.groups {
 		sum := sums[name]
-		if sum.repeats > 0 {
-			m.warn("group %s gets %d messages again that it has finished: they follow an unfinished one in their queue", name, sum.repeats)
+		if sum.redeliveries > 0 {
+			m.warn("group %s gets %d messages again that it has finished: they follow an unfinished one in their queue", name, sum.redeliveries)
 		}
 		if sum.extra > 0 {
 			m.warn("group %s gets %d more messages at the target: the target's own, or repeats of messages that the source no longer has", name, sum.extra)
@@ -163,28 +163,28 @@ func (m *migration) reportGroups(all []*placement) {
 			m.warn("group %s does not get %d messages that are unfinished at the source: it has already passed them at the target", name, sum.ahead)
 		}
 		if sum.reset > 0 {
-			m.miss("group %s does not get %d messages: its offsets at the source are lower than in an earlier run; reset them at the target too, and run again",
+			m.reportMissing("group %s does not get %d messages: its offsets at the source are lower than in an earlier run; reset them at the target too, and run again",
 				name, sum.reset)
 		}
-		if sum.forgotten > 0 {
-			m.warn("group %s: the failed attempts of %d messages do not count at the target", name, sum.forgotten)
+		if sum.lostAttempts > 0 {
+			m.warn("group %s: the failed attempts of %d messages do not count at the target", name, sum.lostAttempts)
 		}
 		for key, u := range g.retries {
-			if !u.placed.Load() && m.streams[key[0]] != nil {
-				m.missMessage("the POP retry of message %s for group %s: topic %s no longer has the message", key[1], name, key[0])
+			if !u.atTarget.Load() && m.copiers[key[0]] != nil {
+				m.reportMissingMessage("the POP retry of message %s for group %s: topic %s no longer has the message", key[1], name, key[0])
 			}
 		}
 	}
 }
 
-// newPlacements starts a placement in a target queue for each mark.
-func newPlacements(ctx context.Context, to queue, marks []*mark) (all []*placement, _ error) {
-	for _, k := range marks {
-		from, err := to.committed(ctx, k.name)
+// newTargetOffsets starts a targetOffset in a queue for each consumer group.
+func newTargetOffsets(ctx context.Context, to queue, consumers []*groupProgress) (all []*targetOffset, _ error) {
+	for _, gp := range consumers {
+		from, err := to.committed(ctx, gp.name)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, &placement{mark: k, to: to, from: from, commits: !k.unstarted})
+		all = append(all, &targetOffset{groupProgress: gp, to: to, from: from, commits: !gp.unstarted})
 	}
 	return all, nil
 }
@@ -195,20 +195,20 @@ func (b *broker) holdsOffsetsOf(group, topic string) bool {
 	return !b.apache || b.settings["enableLmq"] != "true" || !message.IsLightQueue(group) || b.topics[topic].ReadQueues <= 1
 }
 
-// nameLostOffsets names the offsets that the target cannot store.
-func (m *migration) nameLostOffsets() {
+// reportLostOffsets reports the offsets that the target cannot store.
+func (m *migration) reportLostOffsets() {
 	for name, g := range m.groups {
 		for q := range g.offsets {
-			if m.carries(q.topic) && slices.ContainsFunc(m.target.brokers, func(b *broker) bool { return !b.holdsOffsetsOf(name, q.topic) }) {
-				m.miss("the offsets of group %s in topic %s: RocketMQ keeps one for all queues of a group whose name starts with %s; "+
+			if m.migrates(q.topic) && slices.ContainsFunc(m.target.brokers, func(b *broker) bool { return !b.holdsOffsetsOf(name, q.topic) }) {
+				m.reportMissing("the offsets of group %s in topic %s: RocketMQ keeps one for all queues of a group whose name starts with %s; "+
 					"clone them to a group with another name", name, q.topic, message.LightQueuePrefix)
 			}
 		}
 	}
 }
 
-// commit stores a placement, unless the group is as far already.
-func (m *migration) commit(p *placement, ctx context.Context) error {
+// commit stores the offset and its window, unless the group has a higher offset.
+func (m *migration) commit(p *targetOffset, ctx context.Context) error {
 	if !p.to.holdsOffsetsOf(p.name, p.to.topic) {
 		return nil // see nameLostOffsets
 	}
@@ -230,7 +230,7 @@ func (m *migration) commit(p *placement, ctx context.Context) error {
 		_, err = call(ctx, p.to.broker, q)
 	}
 	if rejected(err) {
-		m.miss("the offset of group %s in %v: %v", p.name, p.to, err)
+		m.reportMissing("the offset of group %s in %v: %v", p.name, p.to, err)
 	} else if err != nil {
 		return fmt.Errorf("set the offset of group %s in %v: %w", p.name, p.to, err)
 	}
@@ -240,11 +240,11 @@ func (m *migration) commit(p *placement, ctx context.Context) error {
 // retrier sends the unfinished messages of windows to RocketMQ's retry topics.
 type retrier struct {
 	*migration
-	surveyed map[queue]bool
+	scanned map[queue]bool
 }
 
-// empty replaces the window of p by retries, and moves its offset to the window's end.
-func (r *retrier) empty(ctx context.Context, p *placement) error {
+// sendWindow replaces the window of p by retries, and moves its offset to the window's end.
+func (r *retrier) sendWindow(ctx context.Context, p *targetOffset) error {
 	to := queue{p.to.broker, message.RetryTopic(p.name), 0}
 	original := p.to.topic
 	if p.popped {
@@ -253,7 +253,7 @@ func (r *retrier) empty(ctx context.Context, p *placement) error {
 	if err := r.prepare(ctx, to, p); err != nil {
 		return err
 	}
-	w := newWriter(r.tally, false)
+	w := newWriter(r.reporter, false)
 	for _, e := range p.entries[:p.inWindow] {
 		rec, err := p.to.at(ctx, e.offset)
 		if err != nil {
@@ -278,14 +278,14 @@ func (r *retrier) empty(ctx context.Context, p *placement) error {
 }
 
 // prepare creates a retry queue, and finds the retries that an interrupted run has sent to it.
-func (r *retrier) prepare(ctx context.Context, to queue, p *placement) error {
-	if r.surveyed[to] {
+func (r *retrier) prepare(ctx context.Context, to queue, p *targetOffset) error {
+	if r.scanned[to] {
 		return nil
 	}
-	r.surveyed[to] = true
+	r.scanned[to] = true
 	counts := make([]int, len(r.target.brokers))
 	counts[slices.Index(r.target.brokers, to.broker)] = 1
-	if err := r.target.ensureTopic(ctx, r.tally, protocol.TopicConfig{Name: to.topic}, counts, false); err != nil {
+	if err := r.target.ensureTopic(ctx, r.reporter, protocol.TopicConfig{Name: to.topic}, counts, false); err != nil {
 		return err
 	}
 	if owner, _ := groupOf(to.topic); p.popped { // the broker takes the topic for a group's, and refuses a send without that group
@@ -293,8 +293,8 @@ func (r *retrier) prepare(ctx context.Context, to queue, p *placement) error {
 			return err
 		}
 	}
-	if err := (&surveyed{queue: to}).read(ctx, r.timers, nil); err != nil {
+	if err := (&targetScan{queue: to}).read(ctx, r.timers, nil); err != nil {
 		return err
 	}
-	return r.commit(&placement{mark: p.mark, to: to}, ctx) // offset 0, unless the group has one
+	return r.commit(&targetOffset{groupProgress: p.groupProgress, to: to}, ctx) // offset 0, unless the group has one
 }

@@ -78,9 +78,9 @@ type scheduled struct {
 }
 
 // scheduled calls f for the broker's scheduled messages. With RocketMQ these may include some that
-// were delivered within maxLateness. t, if not nil, records those that cannot be listed.
-func (b *broker) scheduled(ctx context.Context, t *tally, f func(scheduled) error) error {
-	for q := (protocol.ListScheduledRequest{}); b.current; {
+// were delivered within maxLateness. rep, if not nil, records those that cannot be listed.
+func (b *broker) scheduled(ctx context.Context, rep *reporter, f func(scheduled) error) error {
+	for q := (protocol.ListScheduledRequest{}); b.hasMigrationAPI; {
 		page, err := call(ctx, b, new(q))
 		if err != nil {
 			return err
@@ -98,8 +98,8 @@ func (b *broker) scheduled(ctx context.Context, t *tally, f func(scheduled) erro
 			return nil
 		}
 	}
-	if t != nil && b.hasTimers() && !b.listsTimers() {
-		t.miss("the timers of %s, if any: it cannot list them, because it is an older PocketMQ or keeps them in RocksDB", b.name)
+	if rep != nil && b.hasTimers() && !b.listsTimers() {
+		rep.reportMissing("the timers of %s, if any: it cannot list them, because it is an older PocketMQ or keeps them in RocksDB", b.name)
 	}
 	if err := b.delayed(ctx, f); err != nil || !b.apache || !b.hasTimers() {
 		return err
@@ -113,7 +113,7 @@ func (m *migration) listTargetTimers(ctx context.Context) error {
 	return each(ctx, m.target.brokers, func(b *broker, ctx context.Context) error {
 		return b.scheduled(ctx, nil, func(s scheduled) error {
 			switch o := s.origin(); {
-			case !m.carries(s.topic) && !message.IsRetryTopic(s.topic):
+			case !m.migrates(s.topic) && !message.IsRetryTopic(s.topic):
 			case o != origin{} && time.Until(s.due) > 0:
 				m.timers.add(s.timerID(o), s.topic)
 			default:
@@ -124,18 +124,18 @@ func (m *migration) listTargetTimers(ctx context.Context) error {
 	})
 }
 
-// copyTimers schedules the source's pending messages at the target, in the queues of their streams.
+// copyTimers schedules the source's pending messages at the target, in the queues of their copiers.
 func (m *migration) copyTimers(ctx context.Context) error {
 	return each(ctx, m.source.brokers, func(b *broker, ctx context.Context) error {
-		w, listed := newWriter(m.tally, m.DryRun), make(map[timerID]bool)
-		return b.scheduled(ctx, m.tally, func(s scheduled) error {
-			streams, id := m.streams[s.topic], s.timerID(s.origin())
-			if len(streams) == 0 || listed[id] || m.timers.recent[id] { // recent changes only while messages are copied
+		w, listed := newWriter(m.reporter, m.DryRun), make(map[timerID]bool)
+		return b.scheduled(ctx, m.reporter, func(s scheduled) error {
+			copiers, id := m.copiers[s.topic], s.timerID(s.origin())
+			if len(copiers) == 0 || listed[id] || m.timers.recent[id] { // recent changes only while messages are copied
 				return nil
 			}
 			listed[id] = true
-			i := slices.IndexFunc(streams, func(o *stream) bool { return o.from.broker == b && o.from.id == s.queueID })
-			to := streams[max(i, 0)].to
+			i := slices.IndexFunc(copiers, func(o *queueCopier) bool { return o.from.broker == b && o.from.id == s.queueID })
+			to := copiers[max(i, 0)].to
 			c, err := m.timers.copy(ctx, w, to, origin{timer: id, scheduledBy: b.name, position: s.Position()}, copyOf(s.record, m.source, to, nil), s.due)
 			m.count(s.topic, Count{}, c)
 			return err
@@ -151,7 +151,7 @@ func (t *timers) copy(ctx context.Context, w *writer, to queue, o origin, out ou
 		known.atSource = true
 		return Count{Source: 1, Target: 1}, nil
 	}
-	out.sign(to.topic, o)
+	out.setOrigin(to.topic, o)
 	c, err := w.schedule(ctx, to, out, due)
 	if c.Target > 0 {
 		t.mu.Lock()
@@ -165,12 +165,12 @@ func (t *timers) copy(ctx context.Context, w *writer, to queue, o origin, out ou
 func (m *migration) warnOfPending() {
 	n, late := 0, 0
 	for _, t := range m.timers.atTarget {
-		if m.streams[t.pendingIn] == nil {
+		if m.copiers[t.pendingIn] == nil {
 			continue
 		} else if !t.atSource {
 			n++
 		} else if t.queue.broker != nil &&
-			slices.ContainsFunc(m.marks[t.queue.key()], func(k *mark) bool { return k.end > t.offset && k.open[t.offset] == nil }) {
+			slices.ContainsFunc(m.sourceProgress[t.queue.key()], func(gp *groupProgress) bool { return gp.end > t.offset && gp.unfinished[t.offset] == nil }) {
 			late++
 		}
 	}

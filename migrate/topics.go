@@ -34,11 +34,11 @@ func isCompacted(c protocol.TopicConfig) bool {
 
 // withAnyType returns the config for a topic that accepts every type of message unless it names one.
 // RocketMQ 5 takes a topic without a type as NORMAL.
-func (s *site) withAnyType(c protocol.TopicConfig) protocol.TopicConfig {
+func (cl *cluster) withAnyType(c protocol.TopicConfig) protocol.TopicConfig {
 	attributes := make(map[string]string)
 	maps.Copy(attributes, c.Attributes.Map())
 	untyped := attributes[attrType] == "" || attributes[attrType] == "UNSPECIFIED"
-	if s.brokers[0].apache && s.brokers[0].isVersion5() && !message.HoldsCopies(c.Name) && untyped {
+	if cl.brokers[0].apache && cl.brokers[0].isVersion5() && !message.HoldsCopies(c.Name) && untyped {
 		attributes[attrType] = typeMixed
 		c.Attributes = protocol.AttributesOf(attributes)
 	}
@@ -61,8 +61,8 @@ func spread(n, brokers int, source []int) []int {
 // ensureTopic creates a topic with counts[i] queues at broker i of the target, or brings an
 // existing one to at least that many. Its other settings stay, but it gains missing attributes.
 // A dry run changes only the brokers' tables in memory.
-func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicConfig, counts []int, dryRun bool) error {
-	for i, b := range s.brokers {
+func (cl *cluster) ensureTopic(ctx context.Context, rep *reporter, like protocol.TopicConfig, counts []int, dryRun bool) error {
+	for i, b := range cl.brokers {
 		have, exists := b.topics[like.Name]
 		want := have
 		if !exists {
@@ -82,12 +82,12 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 			return fmt.Errorf("%w: topic %s has the permission %v at target broker %s; make it readable and writable",
 				protocol.ErrNoPermission, like.Name, want.Perm, b.name)
 		case exists && isCompacted(have) != isCompacted(like) && like.ReadQueues > 0:
-			t.warn("topic %s is compacted at only one side", like.Name)
+			rep.warn("topic %s is compacted at only one side", like.Name)
 		}
 		added, had := make(map[string]string), have.Attributes.Map()
 		maps.Copy(added, like.Attributes.Map())
 		if own, other := added[attrType], had[attrType]; typesConflict(own, other) {
-			t.warn("topic %s has the message type %s at the source and %s at the target, whose gRPC endpoint may refuse its clients: change the type",
+			rep.warn("topic %s has the message type %s at the source and %s at the target, whose gRPC endpoint may refuse its clients: change the type",
 				like.Name, own, other)
 		}
 		for name := range added {
@@ -97,7 +97,7 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 		}
 		if added[attrType] == typeMixed && b.refusesMixedType() {
 			delete(added, attrType)
-			t.warn("topic %s: the target's proxy will accept only normal messages; "+
+			rep.warn("topic %s: the target's proxy will accept only normal messages; "+
 				"for other types, give the topic a type, or set enableMixedMessageType=true at the brokers (RocketMQ 5.1.4 or later) and run again", like.Name)
 		}
 		if want == have && len(added) == 0 {
@@ -110,7 +110,7 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 			b.topics[like.Name] = want
 			continue
 		}
-		if err := b.putTopic(ctx, t, want, added, exists); err != nil {
+		if err := b.putTopic(ctx, rep, want, added, exists); err != nil {
 			return fmt.Errorf("create topic %s: %w", like.Name, err)
 		}
 	}
@@ -131,7 +131,7 @@ func (b *broker) refusesMixedType() bool {
 }
 
 // putTopic creates or updates a topic, with as many of the added attributes as the broker has.
-func (b *broker) putTopic(ctx context.Context, t *tally, c protocol.TopicConfig, added map[string]string, exists bool) error {
+func (b *broker) putTopic(ctx context.Context, rep *reporter, c protocol.TopicConfig, added map[string]string, exists bool) error {
 	put := func(names ...string) error {
 		q, changes := &protocol.CreateTopicRequest{Config: c}, make(map[string]string)
 		for _, name := range names {
@@ -152,7 +152,7 @@ func (b *broker) putTopic(ctx context.Context, t *tally, c protocol.TopicConfig,
 		for _, name := range names {
 			if err == nil {
 				if err = put(name); rejected(err) {
-					err = nil // named below
+					err = nil // reported below
 				}
 			}
 		}
@@ -169,7 +169,7 @@ func (b *broker) putTopic(ctx context.Context, t *tally, c protocol.TopicConfig,
 	}
 	for _, name := range names {
 		if c.Attributes.Map()[name] != added[name] {
-			t.warn("topic %s: the target does not accept the attribute %s=%s", c.Name, name, added[name])
+			rep.warn("topic %s: the target does not accept the attribute %s=%s", c.Name, name, added[name])
 		}
 	}
 	return nil
@@ -190,10 +190,10 @@ func (q queue) retention() (d time.Duration, own bool) {
 	return d, own
 }
 
-// warnOfRetention names a topic that the target keeps for less than its own retention, or than forever.
+// warnOfRetention reports a topic that the target keeps for less than its own retention, or than forever.
 func (m *migration) warnOfRetention(topic string) {
 	var want time.Duration
-	var named bool // putTopic names an attribute that the target does not accept
+	var named bool // putTopic reports an attribute that the target does not accept
 	for _, q := range m.source.queues(topic) {
 		if d, own := q.retention(); own || d == forever {
 			want, named = max(want, d), own
@@ -206,9 +206,9 @@ func (m *migration) warnOfRetention(topic string) {
 	}
 }
 
-// layOut gives a topic as many queues at the target as it has at the source, so that a
+// createTopic gives a topic as many queues at the target as it has at the source, so that a
 // sharding key selects the queue with the same number at both.
-func (m *migration) layOut(ctx context.Context, topic string) error {
+func (m *migration) createTopic(ctx context.Context, topic string) error {
 	var like protocol.TopicConfig
 	var perBroker []int
 	n, writable := 0, 0
@@ -245,7 +245,7 @@ func (m *migration) layOut(ctx context.Context, topic string) error {
 		m.warn("topic %s has %d writable queues at the source and %d at the target: a sharding key may select another queue than its backlog is in",
 			topic, writable, total)
 	}
-	if err := m.target.ensureTopic(ctx, m.tally, like, counts, m.DryRun); err != nil {
+	if err := m.target.ensureTopic(ctx, m.reporter, like, counts, m.DryRun); err != nil {
 		return err
 	}
 	m.warnOfRetention(topic)
@@ -264,28 +264,28 @@ func (m *migration) layOut(ctx context.Context, topic string) error {
 	return m.target.putKV(ctx, protocol.NamespaceOrderTopic, m.target.ns.Wrap(topic), strings.Join(conf, ";"))
 }
 
-// hasJumpHash reports whether the site's gRPC endpoints are known to select queues as Apache's proxy
+// hasJumpHash reports whether the cluster's gRPC endpoints are known to select queues as Apache's proxy
 // does. Only a strict PocketMQ has features switched off.
-func (s *site) hasJumpHash() bool {
-	b := s.brokers[0]
+func (cl *cluster) hasJumpHash() bool {
+	b := cl.brokers[0]
 	return b.apache || slices.ContainsFunc(apache.Keys(), func(key string) bool { return b.settings[key] == "false" })
 }
 
-// warnOfHashes names the backlogs that new gRPC messages may overtake.
+// warnOfHashes reports the backlogs that new gRPC messages may overtake.
 func (m *migration) warnOfHashes() {
 	if m.source.hasJumpHash() == m.target.hasJumpHash() || !m.source.brokers[0].isVersion5() || !m.target.brokers[0].isVersion5() {
 		return
 	}
-	for _, s := range m.allStreams() {
-		kind := s.from.topics[s.from.topic].Attributes.Map()[attrType]
-		fifo := kind == "FIFO" || slices.ContainsFunc(s.marks, func(k *mark) bool { return k.config.ConsumeMessageOrderly })
-		parent := kind == "LITE" || slices.ContainsFunc(sortedKeys(s.lightNames), lite.IsQueue)
-		backlog := len(s.marks) == 0 && s.read > 0 || slices.ContainsFunc(s.marks, func(k *mark) bool { return k.remaining > 0 })
+	for _, qc := range m.allCopiers() {
+		kind := qc.from.topics[qc.from.topic].Attributes.Map()[attrType]
+		fifo := kind == "FIFO" || slices.ContainsFunc(qc.consumers, func(gp *groupProgress) bool { return gp.config.ConsumeMessageOrderly })
+		parent := kind == "LITE" || slices.ContainsFunc(sortedKeys(qc.lightNames), lite.IsQueue)
+		backlog := len(qc.consumers) == 0 && qc.read > 0 || slices.ContainsFunc(qc.consumers, func(gp *groupProgress) bool { return gp.remaining > 0 })
 		hashesToBroker := parent && len(m.target.brokers) > 1
-		hashesToQueue := !parent && fifo && len(m.streams[s.from.topic]) > 1
+		hashesToQueue := !parent && fifo && len(m.copiers[qc.from.topic]) > 1
 		if backlog && (hashesToBroker || hashesToQueue) {
 			m.warn("topic %s has a backlog, and the gRPC endpoints of the two sides may send a message group or lite topic to different queues: "+
-				"consume the backlog before gRPC producers send, unless the PocketMQ side runs with -grpc-jump-hash", s.from.topic)
+				"consume the backlog before gRPC producers send, unless the PocketMQ side runs with -grpc-jump-hash", qc.from.topic)
 		}
 	}
 }

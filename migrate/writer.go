@@ -25,7 +25,7 @@ const (
 // messages to one queue form a batch if they agree in what a batch has only once, which for
 // RocketMQ includes the born time. A failed send is not repeated, because it may have been stored.
 type writer struct {
-	*tally
+	*reporter
 	dryRun bool
 	ends   map[queue]int64 // one past the last offset written
 
@@ -35,27 +35,27 @@ type writer struct {
 	lines []int // outgoing.line of each message
 }
 
-func newWriter(t *tally, dryRun bool) *writer {
-	return &writer{tally: t, dryRun: dryRun, ends: make(map[queue]int64)}
+func newWriter(rep *reporter, dryRun bool) *writer {
+	return &writer{reporter: rep, dryRun: dryRun, ends: make(map[queue]int64)}
 }
 
 // add does not retain out.
 func (w *writer) add(ctx context.Context, to queue, out outgoing) error {
 	needsKeyCheck := w.dryRun && to.compacted() // see sendOne
-	out.alone = out.alone || needsKeyCheck || message.IsRetryTopic(to.topic) || len(out.properties) > message.MaxPropertiesLength
-	if out.alone || !w.matchesBatch(to, &out) || !w.hasRoom(to, &out) {
+	out.unbatched = out.unbatched || needsKeyCheck || message.IsRetryTopic(to.topic) || len(out.properties) > message.MaxPropertiesLength
+	if out.unbatched || !w.matchesBatch(to, &out) || !w.hasRoom(to, &out) {
 		if err := w.flush(ctx); err != nil {
 			return err
 		}
 	}
-	if out.alone || len(out.body) > to.maxBody() {
+	if out.unbatched || len(out.body) > to.maxBody() {
 		return w.sendOne(ctx, to, out)
 	}
 	start := len(w.batch)
 	w.to, w.head = to, out
 	w.batch = message.AppendBatch(w.batch, out.flag, out.body, out.properties)
 	w.lines = append(w.lines, out.line)
-	if to.current {
+	if to.hasMigrationAPI {
 		binary.BigEndian.PutUint64(w.batch[start+4:], uint64(out.born)) // see protocol.SendMessageRequest.Batch
 	}
 	return nil
@@ -63,7 +63,7 @@ func (w *writer) add(ctx context.Context, to queue, out outgoing) error {
 
 // matchesBatch reports whether a message has the queue and the fields that the batch shares.
 func (w *writer) matchesBatch(to queue, out *outgoing) bool {
-	keepsBornTime := out.born == w.head.born || to.current
+	keepsBornTime := out.born == w.head.born || to.hasMigrationAPI
 	return to == w.to && keepsBornTime && out.sysFlag == w.head.sysFlag && out.attempts == w.head.attempts
 }
 
@@ -79,7 +79,7 @@ func (w *writer) flush(ctx context.Context) error {
 		out.flag = 0
 		out.body = batch
 		out.properties = nil
-		if w.to.current {
+		if w.to.hasMigrationAPI {
 			out.properties = message.AppendProperty(nil, message.PropBornTimestamp, "items")
 		}
 		if err := w.send(ctx, w.to, out, n, true); !isRefusal(err) {
@@ -93,7 +93,7 @@ func (w *writer) flush(ctx context.Context) error {
 		out.body = item.Body
 		out.properties = item.Properties
 		out.line, lines = lines[0], lines[1:]
-		if w.to.current {
+		if w.to.hasMigrationAPI {
 			out.born, rest = int64(binary.BigEndian.Uint64(rest[4:])), rest[binary.BigEndian.Uint32(rest):]
 		}
 		if err := w.sendOne(ctx, w.to, out); err != nil {
@@ -103,16 +103,16 @@ func (w *writer) flush(ctx context.Context) error {
 	return nil
 }
 
-// sendOne stores a message, or names it as missing if the broker refuses it.
+// sendOne stores a message, or reports it as missing if the broker refuses it.
 func (w *writer) sendOne(ctx context.Context, to queue, out outgoing) error {
 	if _, keyed := message.PropertyBytes(out.properties, message.PropKeys); w.dryRun && !keyed && to.compacted() && !to.apache {
-		return w.named(to, out, fmt.Errorf("%w: the topic is compacted, so each message needs a key", protocol.ErrIllegalMessage))
+		return w.reportRefusal(to, out, fmt.Errorf("%w: the topic is compacted, so each message needs a key", protocol.ErrIllegalMessage))
 	}
 	wire, batch := out, len(out.body) == 0 && !message.IsRetryTopic(to.topic)
 	if batch { // only a batch may hold an empty body
 		wire.body, wire.properties = message.AppendBatch(nil, out.flag, nil, out.properties), nil
 	}
-	return w.named(to, out, w.send(ctx, to, wire, 1, batch))
+	return w.reportRefusal(to, out, w.send(ctx, to, wire, 1, batch))
 }
 
 func (w *writer) send(ctx context.Context, to queue, out outgoing, n int, batch bool) error {
@@ -129,14 +129,14 @@ func (w *writer) schedule(ctx context.Context, to queue, out outgoing, due time.
 	switch wait, limit := time.Until(due), to.duration("timerMaxDelaySec", time.Second); {
 	case wait <= 0:
 	case w.dryRun && to.listsTimers() && limit > 0 && wait > limit:
-		return Count{Source: 1}, w.named(to, out, fmt.Errorf("%w: it is due at %s, which exceeds the maximum delay of %v at the target",
+		return Count{Source: 1}, w.reportRefusal(to, out, fmt.Errorf("%w: it is due at %s, which exceeds the maximum delay of %v at the target",
 			protocol.ErrIllegalMessage, due.UTC().Format(time.RFC3339), limit))
 	case to.listsTimers(): // otherwise the next run would copy it again
 		out.properties = message.AppendProperty(out.properties, message.PropTimerDeliverMs, strconv.FormatInt(due.UnixMilli(), 10))
 	default:
 		level, longest := to.levelFor(wait)
 		if level == 0 {
-			return Count{Source: 1}, w.named(to, out, fmt.Errorf("%w: it is due at %s, and the target has no timers that can be listed, "+
+			return Count{Source: 1}, w.reportRefusal(to, out, fmt.Errorf("%w: it is due at %s, and the target has no timers that can be listed, "+
 				"only delay levels of up to %v; run again nearer that time",
 				protocol.ErrNotSupported, due.UTC().Format(time.RFC3339), longest))
 		}
@@ -144,7 +144,7 @@ func (w *writer) schedule(ctx context.Context, to queue, out outgoing, due time.
 		out.properties = message.AppendProperty(out.properties, message.PropDelay, strconv.Itoa(level))
 	}
 	if _, err := w.request(ctx, to, out, false); err != nil {
-		return Count{Source: 1}, w.named(to, out, err)
+		return Count{Source: 1}, w.reportRefusal(to, out, err)
 	}
 	if w.dryRun {
 		return Count{Source: 1, Copied: 1}, nil
@@ -169,7 +169,7 @@ func (b *broker) levels() []time.Duration {
 	return levels
 }
 
-// request lets a send end by itself, so that an interruption leaves no unknown outcome.
+// request does not cancel a send in flight, so that an interruption leaves no unknown outcome.
 func (w *writer) request(ctx context.Context, to queue, out outgoing, batch bool) (offset int64, _ error) {
 	switch limit := to.maxBody(); {
 	case ctx.Err() != nil:
@@ -198,8 +198,8 @@ func isRefusal(err error) bool {
 	return errors.Is(err, protocol.ErrIllegalMessage) || errors.Is(err, protocol.ErrMessageTooLarge) || errors.Is(err, protocol.ErrNotSupported)
 }
 
-// named turns a refusal into an entry of the report, and returns any other error.
-func (w *writer) named(to queue, out outgoing, err error) error {
+// reportRefusal turns a refusal into an entry of the report, and returns any other error.
+func (w *writer) reportRefusal(to queue, out outgoing, err error) error {
 	if !isRefusal(err) {
 		return err
 	}
@@ -208,6 +208,6 @@ func (w *writer) named(to queue, out outgoing, err error) error {
 	if out.line > 0 {
 		where = fmt.Sprintf(" in line %d", out.line)
 	}
-	w.missMessage("message %s of topic %s%s: %v", id, to.topic, where, err)
+	w.reportMissingMessage("message %s of topic %s%s: %v", id, to.topic, where, err)
 	return nil
 }
