@@ -65,7 +65,7 @@ func (a *appender) assignLocked(b *Batch, q *consumequeue.Queue, millis int64) A
 // assignStoredLocked advances the next offsets past a stored, undispatched record. Open calls it without the lock.
 func (a *appender) assignStoredLocked(r slot, position int64) {
 	switch {
-	case r.drop:
+	case r.kind == slotDrop:
 		a.dropLocked(r.key.Topic, position)
 	case !r.silent:
 		a.queues.Ensure(r.key.Topic, r.key.ID).Next = r.offset + 1

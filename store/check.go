@@ -147,12 +147,12 @@ func (c *checker) record(e commitlog.Entry) error {
 		}
 	}
 	switch {
-	case r.drop:
+	case r.kind == slotDrop:
 		return c.drop(r.key.Topic, e.Position)
 	case r.compacts():
 		return c.compaction(e, r)
 	case r.silent:
-		if r.lost {
+		if r.kind == slotLost {
 			c.gone = e.Position
 		}
 		return nil
@@ -180,7 +180,7 @@ func (c *checker) compaction(e commitlog.Entry, r slot) error {
 		return nil
 	}
 	kept.Add(*r.copy)
-	if r.alias {
+	if r.kind == slotAlias {
 		return nil
 	}
 	return c.index(e, r)

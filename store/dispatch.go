@@ -56,7 +56,7 @@ func (d *dispatcher) dispatch(q *consumequeue.Queue, r *slot, anyStart bool) err
 		return nil
 	}
 	u := r.unit
-	if r.key.Topic == message.ScheduleTopic && !r.lost {
+	if r.key.Topic == message.ScheduleTopic && r.kind != slotLost {
 		u.Tags = d.dueAt(r.key.ID, r.time)
 	}
 	var skipErr error
@@ -93,7 +93,10 @@ func (d *dispatcher) dispatchBatch(b *Batch) error {
 		return d.dispatchPlain(b)
 	}
 	var errs error
-	r := slot{key: consumequeue.Key{Topic: b.topic, ID: int(b.queueID)}, offset: b.offset, time: b.storeTime, drop: b.drop}
+	r := slot{key: consumequeue.Key{Topic: b.topic, ID: int(b.queueID)}, offset: b.offset, time: b.storeTime}
+	if b.drop {
+		r.kind = slotDrop
+	}
 	light := b.light
 	for i, rec := range b.records {
 		if b.compacts != nil {
@@ -150,12 +153,12 @@ func (d *dispatcher) dispatchPlain(b *Batch) (err error) {
 func (d *dispatcher) confirmRecord(r slot, position int64, rec []byte) error {
 	var q *consumequeue.Queue
 	switch {
-	case r.drop:
+	case r.kind == slotDrop:
 		d.dropWritten(position)
 		if d.cfg.Dropped != nil {
 			d.cfg.Dropped(r.key.Topic, position)
 		}
-	case r.sweep != nil || r.alias:
+	case r.sweep != nil || r.kind == slotAlias:
 		q = d.queueBefore(r.key, position)
 	case r.isIndexed():
 		d.mu.hashes = r.appendHashes(d.mu.hashes[:0], rec)
@@ -180,9 +183,9 @@ func (d *dispatcher) dispatchRecord(e commitlog.Entry) error {
 	switch {
 	case err != nil:
 		return err
-	case r.drop:
+	case r.kind == slotDrop:
 		d.replayDrop(r.key.Topic, e.Position)
-	case r.silent && r.lost:
+	case r.silent && r.kind == slotLost:
 		d.replayed.gone = e.Position
 	case r.compacts():
 		q = d.queues.Ensure(r.key.Topic, r.key.ID)

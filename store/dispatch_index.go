@@ -83,7 +83,7 @@ func (d *dispatcher) indexRecord(r slot, rec []byte) {
 
 // appendHashes appends the hashes of the keys of the entry that r was read from. A lost record has none.
 func (r slot) appendHashes(dst []uint32, rec []byte) []uint32 {
-	if r.lost {
+	if r.kind == slotLost {
 		return dst
 	}
 	if r.copy != nil {

@@ -21,9 +21,9 @@ type flusher struct {
 	guard        *diskGuard
 	repair       func(stop <-chan struct{}) error // hook: appender.repair
 
-	stop chan struct{} // closed once
-	done chan struct{} // closed when the goroutine has exited
-	last bool          // sync once more before exiting; set before stop is closed
+	stop      chan struct{} // closed once
+	done      chan struct{} // closed when the goroutine has exited
+	finalSync bool          // sync once more before exiting; set before stop is closed
 
 	// armed means that the flusher knows of unsynced data and will sync it
 	// within the interval. Set by the leader, cleared before a sync begins.
@@ -44,7 +44,7 @@ type flusher struct {
 		closed  bool // the flusher accepts no more groups
 	}
 
-	reported bool // Config.Fenced has been called; owned by the goroutine
+	fenceReported bool // Config.Fenced has been called; owned by the goroutine
 
 	backpressure backpressure
 	timers       sync.Pool
@@ -237,7 +237,7 @@ func (f *flusher) run() {
 
 // shutDown stops the goroutine, after one more fsync if sync is set, and waits for it.
 func (f *flusher) shutDown(sync bool) {
-	f.last = sync
+	f.finalSync = sync
 	close(f.stop)
 	<-f.done
 }
@@ -247,7 +247,7 @@ func (f *flusher) finish() {
 	f.mu.Lock()
 	f.mu.closed = true
 	f.mu.Unlock()
-	if f.last {
+	if f.finalSync {
 		f.flush(true)
 	}
 	f.endBackpressure(true)
@@ -344,10 +344,10 @@ func (f *flusher) take() []*group {
 // reportFenced calls Config.Fenced once.
 func (f *flusher) reportFenced() {
 	err := f.health.fenced.Load()
-	if err == nil || f.reported {
+	if err == nil || f.fenceReported {
 		return
 	}
-	f.reported = true
+	f.fenceReported = true
 	if f.cfg.Fenced != nil {
 		f.cfg.Fenced(*err)
 	}

@@ -41,22 +41,30 @@ type slot struct {
 	unit   consumequeue.Unit
 	time   int64 // store time, milliseconds
 	silent bool  // it is in no queue
-	lost   bool
-	drop   bool         // it drops the topic of key, and is silent
+	kind   slotKind
 	state  message.View // the record, if it is a state record
 
 	light     []place                // in its light queues
 	compacted bool                   // it makes its queue a compacted one
 	copy      *consumequeue.Survivor // of a compaction; it is silent
 	sweep     *consumequeue.Sweep    // likewise
-	alias     bool                   // the copy is for a light queue of its message
 }
 
+// slotKind marks the log entries that need special handling.
+type slotKind uint8
+
+const (
+	slotOrdinary slotKind = iota
+	slotLost              // the placeholder of a lost record
+	slotDrop              // it drops the topic of key, and is silent
+	slotAlias             // a compaction's copy for a light queue of its message
+)
+
 // isMessage reports whether the entry holds a message.
-func (r *slot) isMessage() bool { return !r.lost && !r.drop && r.sweep == nil }
+func (r *slot) isMessage() bool { return r.kind != slotLost && r.kind != slotDrop && r.sweep == nil }
 
 // isIndexed reports whether the keys of the entry are in the key index.
-func (r *slot) isIndexed() bool { return !r.silent || r.copy != nil && !r.alias }
+func (r *slot) isIndexed() bool { return !r.silent || r.copy != nil && r.kind != slotAlias }
 
 // rolls reports whether the entry starts a log file; see appender.beginWrite.
 func (r *slot) rolls() bool {
@@ -86,7 +94,7 @@ func slotOf(path string, position int64, rec []byte) (slot, error) {
 		}
 		return slot{
 			key: l.key, offset: l.offset, unit: consumequeue.Unit{Position: position}, time: l.storeTime,
-			silent: !l.known, lost: true,
+			silent: !l.known, kind: slotLost,
 		}, nil
 	}
 	if isDrop(rec) {
@@ -94,7 +102,7 @@ func slotOf(path string, position int64, rec []byte) (slot, error) {
 		if !ok || d.position != position {
 			return slot{}, commitlog.Corruptf(path, position, "the topic deletion has position %d", d.position)
 		}
-		return slot{key: consumequeue.Key{Topic: d.topic}, unit: consumequeue.Unit{Position: position}, time: d.storeTime, silent: true, drop: true}, nil
+		return slot{key: consumequeue.Key{Topic: d.topic}, unit: consumequeue.Unit{Position: position}, time: d.storeTime, silent: true, kind: slotDrop}, nil
 	}
 	if isCopy(rec) || isSweep(rec) {
 		return compactionSlot(path, position, rec)

@@ -153,7 +153,7 @@ func compactionSlot(path string, position int64, rec []byte) (slot, error) {
 			}
 			r.key = places[n-1].key
 			r.copy.Offset = places[n-1].offset
-			r.alias = true
+			r.kind = slotAlias
 		}
 		r.compacted = isCompacted(v.SysFlag(), r.key.Topic)
 		return r, nil

@@ -37,7 +37,7 @@ func TestLostEntryAtAnotherPositionIsCorrupt(t *testing.T) {
 	rec := l.appendTo(nil, l.size())
 	s, err := slotOf("path", 7, rec)
 	require.NoError(t, err)
-	assert.Equal(t, slot{key: consumequeue.Key{Topic: "T", ID: 1}, offset: 3, unit: consumequeue.Unit{Position: 7}, lost: true}, s)
+	assert.Equal(t, slot{key: consumequeue.Key{Topic: "T", ID: 1}, offset: 3, unit: consumequeue.Unit{Position: 7}, kind: slotLost}, s)
 	_, err = slotOf("path", 8, rec)
 	require.ErrorIs(t, err, ErrDamaged)
 }

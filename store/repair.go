@@ -99,7 +99,7 @@ func (f *flusher) serveRepairs() {
 	f.reportFenced() // before the repair ends it
 	err := f.repair(f.stop)
 	if err == nil {
-		f.reported = false
+		f.fenceReported = false
 	}
 	for _, r := range requests {
 		r.err = err

@@ -62,7 +62,7 @@ type receivedBatch struct {
 // may need its acknowledgement to delete files.
 func (b *receivedBatch) freeingBytes() (bytes int64) {
 	for i, r := range b.slots {
-		if !r.silent && !r.drop {
+		if !r.silent && r.kind != slotDrop {
 			return 0
 		}
 		bytes += int64(len(b.Records[i]))
@@ -116,7 +116,7 @@ func (a *appender) assignReceivedLocked(b *receivedBatch) error {
 	}
 	for i, r := range b.slots {
 		switch {
-		case r.drop:
+		case r.kind == slotDrop:
 			recreated[r.key.Topic] = true
 			deleteTopic(next, r.key.Topic)
 		case !r.silent:

@@ -88,7 +88,7 @@ func (s *Store) BeginningOfLastFile(ctx context.Context) (Beginning, error) {
 			if err != nil {
 				return Beginning{}, err
 			}
-			if !r.drop && !r.silent && !seen[r.key] {
+			if r.kind != slotDrop && !r.silent && !seen[r.key] {
 				seen[r.key], next[r.key] = true, r.offset
 			}
 			for _, at := range r.light {

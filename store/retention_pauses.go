@@ -149,7 +149,7 @@ func (p *pauses) save() {
 	}
 	<-p.turn
 	if err != nil && !IsDiskFull(err) { // a full disk is reported anyway
-		p.cfg.Logger.Warn("store: cannot save the time for which a backup lay unused; retrying later", "dir", p.cfg.Dir, "err", err)
+		p.cfg.Logger.Warn("store: cannot save how long a restored backup was unused; retrying later", "dir", p.cfg.Dir, "err", err)
 	}
 }
 

@@ -73,7 +73,7 @@ func (t *queueTracker) see(position int64, s slot) {
 	}
 	t.seen = position
 	switch {
-	case s.drop:
+	case s.kind == slotDrop:
 		t.drop(s.key.Topic, position)
 		return
 	case s.copy != nil:
@@ -83,7 +83,7 @@ func (t *queueTracker) see(position int64, s slot) {
 		t.copies[s.key]++
 		return
 	case s.silent:
-		if s.lost {
+		if s.kind == slotLost {
 			t.gone = position
 		}
 		return
@@ -125,7 +125,7 @@ func (t *queueTracker) follow(position int64, s slot) {
 		q.missing += s.offset - q.next
 	}
 	q.next, q.last = s.offset+1, position
-	if s.lost {
+	if s.kind == slotLost {
 		q.voids++
 	} else {
 		q.records++

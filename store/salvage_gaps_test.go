@@ -55,7 +55,7 @@ func TestLostPositionsGetConsistentOffsets(t *testing.T) {
 		for i, s := range log {
 			p := int64(i) + 1
 			if at, ok := places[p]; ok {
-				s = slot{key: at.key, offset: at.offset, lost: true}
+				s = slot{key: at.key, offset: at.offset, kind: slotLost}
 			} else if isIn(lost, p) {
 				require.True(t, s.silent || p > known)
 				continue

@@ -161,7 +161,7 @@ func scanLogFile(data []byte, path string, base, limit int64, s *logScan) scanne
 
 // count adds an entry to the file's totals.
 func (f *scannedFile) count(place slot, rec []byte) {
-	if place.lost {
+	if place.kind == slotLost {
 		f.lost++
 		if l, ok := parseLost(rec); ok {
 			f.salvaged = max(f.salvaged, l.salvaged)

@@ -29,7 +29,7 @@ func isStateRecord(sysFlag int32, preparedOffset int64) bool {
 // report calls f if the entry is a state change.
 func (r *slot) report(f func(StateChange)) {
 	switch {
-	case r.drop:
+	case r.kind == slotDrop:
 		f(StateChange{Position: r.unit.Position, DroppedTopic: r.key.Topic})
 	case r.state != nil:
 		f(StateChange{Position: r.unit.Position, Record: r.state})

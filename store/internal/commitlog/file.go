@@ -77,9 +77,9 @@ type File struct {
 	offsets []int64
 	// Owned by the leader: the next batch must include the header; the next file was requested.
 	headerDue, nextWanted bool
-	// listed means that the segment's entry in Dir is synced; it is set before the first write. dirListed means that
+	// segmentEntrySynced means that the segment's entry in Dir is synced; it is set before the first write. dirEntrySynced means that
 	// Dir's entry in its parent is synced too. Owned by the flusher.
-	listed, dirListed bool
+	segmentEntrySynced, dirEntrySynced bool
 
 	// Index is set when the file is sealed, or by its first reader.
 	Index atomic.Pointer[sparseIndex]

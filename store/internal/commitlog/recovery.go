@@ -66,7 +66,7 @@ func (c *Log) Adopt(r *Recovery) (keep int) {
 	files := make([]*File, 0, keep+1)
 	for _, f := range r.Files[:keep] {
 		f.File.size.Store(f.DiskSize)
-		f.dirListed = true
+		f.dirEntrySynced = true
 		files = append(files, f.File)
 	}
 	if b := r.Bad; b != nil && b.file < keep {

@@ -45,7 +45,7 @@ func (c *Log) Repair(probe bool) error {
 			if err := errors.Join(c.Disk.SyncFile(files[i].rw), c.Disk.SyncDir(files[i].Dir), c.Disk.SyncDir(c.Dir)); err != nil {
 				return err
 			}
-			files[i].listed, files[i].dirListed = true, true
+			files[i].segmentEntrySynced, files[i].dirEntrySynced = true, true
 		}
 	}
 	if !active.headerDue {

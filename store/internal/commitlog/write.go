@@ -108,10 +108,10 @@ func (c *Log) Roll(now int64) error {
 	f := NewFile(c.Dir, h)
 	f.headerDue = true
 	var err error
-	if f.listed, err = c.takePrepared(f.Dir); err != nil {
+	if f.segmentEntrySynced, err = c.takePrepared(f.Dir); err != nil {
 		return err
 	}
-	if !f.listed { // the WAL creates them
+	if !f.segmentEntrySynced { // the WAL creates them
 		c.Disk.TrackEntry(f.Dir)
 		c.Disk.Track(f.Path)
 	}
@@ -215,7 +215,7 @@ func (c *Log) BeginEpoch(now, number int64) error {
 	}
 	f := c.active
 	err := errors.Join(c.Disk.SyncFile(f.rw), c.Disk.SyncDir(f.Dir), c.Disk.SyncDir(c.Dir))
-	f.listed, f.dirListed = err == nil, err == nil
+	f.segmentEntrySynced, f.dirEntrySynced = err == nil, err == nil
 	return err
 }
 
@@ -258,8 +258,8 @@ func (c *Log) Sync() error {
 		if i+1 < len(files) {
 			end = min(end, files[i+1].Base-1)
 		}
-		if !f.dirListed {
-			if !f.listed {
+		if !f.dirEntrySynced {
+			if !f.segmentEntrySynced {
 				c.Faults.Delay()
 				if err := c.Disk.SyncDir(f.Dir); err != nil {
 					return err
@@ -269,7 +269,7 @@ func (c *Log) Sync() error {
 			if err := c.Disk.SyncDir(c.Dir); err != nil {
 				return err
 			}
-			f.dirListed = true
+			f.dirEntrySynced = true
 		}
 		c.Faults.Delay()
 		if c.PoweredOff.Load() {
