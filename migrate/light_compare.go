@@ -105,7 +105,8 @@ func (m *migration) compareLightBacklogs(ctx context.Context) error {
 			"or delete the parent at the target if their copies are gone; then run again", n, what)
 	}
 	for what, n := range deleted {
-		m.reportMissing("the deletion of %s: the target still has %d of its messages; delete it there, with its parent if it has newer ones, and run again", what, n)
+		m.reportMissing("the deletion of %s: the target still has %d of its messages; delete it there, with its parent if it has newer ones, and run again",
+			what, n)
 	}
 	if finished > 0 {
 		m.warn("%d finished messages of light queues or lite topics are not in those of the target, so a reset or a new group does not get them", finished)

@@ -111,7 +111,8 @@ func (check *queueCheck) readBack(ctx context.Context) error {
 		return err
 	}
 	if check.duplicates > 0 {
-		check.m.warn("the target's %v has %d duplicates: a send was stored long after it had failed, or two runs have overlapped", check.queue, check.duplicates)
+		check.m.warn("the target's %v has %d duplicates: a send was stored long after it had failed, or two runs have overlapped",
+			check.queue, check.duplicates)
 	}
 	for _, p := range check.offsets {
 		switch {
@@ -119,7 +120,8 @@ func (check *queueCheck) readBack(ctx context.Context) error {
 		case p.from > qc.skippedBelow[p.name] && p.from >= r.first:
 			p.ahead += p.missing
 		default:
-			check.m.reportMissing("group %s does not get %d messages of %v: the target has deleted their copies; delete the topic there, raise the retention and run again",
+			check.m.reportMissing("group %s does not get %d messages of %v: the target has deleted their copies; "+
+				"delete the topic there, raise the retention and run again",
 				p.name, p.missing, qc.from)
 		}
 		next := r.end

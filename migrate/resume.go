@@ -90,7 +90,10 @@ func (m *migration) plan(ctx context.Context) error {
 	for _, topic := range m.topics {
 		m.tables[topic] = make(table)
 		for _, q := range m.source.queues(topic) {
-			s := &queueCopier{migration: m, from: q, consumers: m.sourceProgress[q.key()], originQueues: make(map[sourceID]*originQueue), lightNames: make(map[string]bool)}
+			s := &queueCopier{
+				migration: m, from: q, consumers: m.sourceProgress[q.key()],
+				originQueues: make(map[sourceID]*originQueue), lightNames: make(map[string]bool),
+			}
 			m.copiers[topic] = append(m.copiers[topic], s)
 		}
 		for _, q := range m.target.queues(topic) {
@@ -190,7 +193,7 @@ func (qc *queueCopier) resume(ctx context.Context, candidates []*copiedRange) (e
 	return nil
 }
 
-// matchScore returns 2 if the source queue has the first or the last original of h, 1 if it has
+// matchScore returns 2 if the source queue has the first or the last original of cr, 1 if it has
 // deleted the last one, and otherwise 0.
 func (qc *queueCopier) matchScore(ctx context.Context, cr *copiedRange) (score int, _ error) {
 	for _, want := range []fingerprint{cr.copied.Last, cr.first} {
@@ -219,7 +222,8 @@ func (m *migration) checkpointedRanges(ctx context.Context, topic string, list [
 			return nil, err
 		}
 		if r.first >= c.End || q.compacted() && r.end >= c.End {
-			found = append(found, &copiedRange{sourceID: sourceID{c.Token, c.From, c.FromQueue}, to: q, first: c.Copied.Last, copied: copyHistory{watermark: c.Copied}})
+			id := sourceID{c.Token, c.From, c.FromQueue}
+			found = append(found, &copiedRange{sourceID: id, to: q, first: c.Copied.Last, copied: copyHistory{watermark: c.Copied}})
 		}
 	}
 	return found, nil

@@ -76,7 +76,8 @@ func (m *migration) readProgress(ctx context.Context) error {
 		for topic := range g.reads {
 			for _, q := range m.source.queues(topic) {
 				if _, started := g.offsets[q]; !started {
-					m.sourceProgress[q.key()] = append(m.sourceProgress[q.key()], &groupProgress{group: g, name: name, unfinished: make(map[int64]*unfinished), unstarted: true})
+					gp := &groupProgress{group: g, name: name, unfinished: make(map[int64]*unfinished), unstarted: true}
+					m.sourceProgress[q.key()] = append(m.sourceProgress[q.key()], gp)
 				}
 			}
 		}

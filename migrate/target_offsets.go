@@ -163,7 +163,8 @@ func (m *migration) reportGroups(all []*targetOffset) {
 			m.warn("group %s does not get %d messages that are unfinished at the source: it has already passed them at the target", name, sum.ahead)
 		}
 		if sum.reset > 0 {
-			m.reportMissing("group %s does not get %d messages: its offsets at the source are lower than in an earlier run; reset them at the target too, and run again",
+			m.reportMissing("group %s does not get %d messages: its offsets at the source are lower than in an earlier run; "+
+				"reset them at the target too, and run again",
 				name, sum.reset)
 		}
 		if sum.lostAttempts > 0 {
