@@ -127,7 +127,10 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 	options := startopt.Of(ctx)
 	c.network = networkOf(cfg.Transport)
 	c.warnings.Copy = options.Warnings
-	c.life.Name, c.wire.inCluster, c.wire.strict, c.wire.chaos = "cluster "+cfg.Name, true, cfg.Strict, c.newChaos()
+	c.life.Name = "cluster " + cfg.Name
+	c.wire.inCluster = true
+	c.wire.strict = cfg.Strict
+	c.wire.chaos = c.newChaos()
 	c.wire.hasGroup = c.hasGroup
 	c.wire.unconfigured = func() []broker.Unconfigured { return *c.unconfigured.Load() }
 	c.wire.locks = cmp.Or(options.Locks, new(datadir.Locks))

@@ -311,8 +311,14 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	group := cfg.Group
 	id := newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName).ID
 	t := cfg.Timings.withDefaults()
-	e.Group, e.ClientID, e.Model, e.Logger = group, id, cfg.Model, events.withRisks(id, loggerOf(cfg.Logger, "client", id))
-	e.From, e.FromTime, e.FromEnd, e.Strategy = cfg.From.from, cfg.From.at, cfg.From.end, cfg.Strategy
+	e.Group = group
+	e.ClientID = id
+	e.Model = cfg.Model
+	e.Logger = events.withRisks(id, loggerOf(cfg.Logger, "client", id))
+	e.From = cfg.From.from
+	e.FromTime = cfg.From.at
+	e.FromEnd = cfg.From.end
+	e.Strategy = cfg.Strategy
 	e.InflateLimit, e.Namespace, e.OwnsResponses = cfg.InflateLimit, namespace.Name(cfg.Namespace), networkOf(cfg.Transport) != nil
 	if e.Strategy == nil {
 		e.Strategy = rebalance.Averagely

@@ -111,7 +111,8 @@ func (e *Error) Is(target error) bool {
 	if t, ok := target.(*Error); ok {
 		return t.Code == e.Code
 	}
-	return target == e.Sentinel() || target == ErrIllegalOperation && e.Code == IllegalOperation || target == ErrAccessDenied && e.accessDenied()
+	matchesSpecific := target == ErrIllegalOperation && e.Code == IllegalOperation || target == ErrAccessDenied && e.accessDenied()
+	return target == e.Sentinel() || matchesSpecific
 }
 
 // Sentinel returns the sentinel for e's code and remark, or nil.

@@ -70,7 +70,10 @@ func ParseReceipt(text string) (Receipt, error) {
 		numbers[i] = n
 	}
 	r.StartOffset, r.PopTime, r.Invisible = numbers[0], time.UnixMilli(numbers[1]), time.Duration(numbers[2])*time.Millisecond
-	r.ReviveQueueID, r.Source, r.QueueID, r.Offset = int(numbers[3]), PopSource(numbers[4]), int(numbers[6]), numbers[7]
+	r.ReviveQueueID = int(numbers[3])
+	r.Source = PopSource(numbers[4])
+	r.QueueID = int(numbers[6])
+	r.Offset = numbers[7]
 	return r, nil
 }
 
@@ -115,7 +118,8 @@ func (r *PopMessageResponse) Resolve(topic string, m *message.Ext) (Receipt, err
 	for _, q := range r.Queues {
 		i := slices.Index(q.Offsets, receipt.Offset)
 		// RocketMQ's versions differ in the source that they give a retry topic that is popped itself.
-		if i < 0 || q.Source != receipt.Source && !(m.Queue.Topic == topic && message.IsRetryTopic(topic)) || q.QueueID != receipt.QueueID {
+		sameSource := q.Source == receipt.Source || m.Queue.Topic == topic && message.IsRetryTopic(topic)
+		if i < 0 || !sameSource || q.QueueID != receipt.QueueID {
 			continue
 		}
 		if i < len(q.Redeliveries) && q.Redeliveries[i] > 0 {

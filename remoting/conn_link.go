@@ -143,7 +143,10 @@ func (l *link) end(cause error) {
 	l.mu.Lock()
 	over := l.over
 	if !over {
-		l.over, l.cause, l.ended, l.out = true, cause, time.Since(l.begun), nil
+		l.over = true
+		l.cause = cause
+		l.ended = time.Since(l.begun)
+		l.out = nil
 		l.countLocked()
 	}
 	l.mu.Unlock()

@@ -281,7 +281,8 @@ func (l *link) linger(cause error) bool {
 	outstanding, closeBy := l.outstanding, l.closeBy
 	l.mu.Unlock()
 	half, ok := l.conn.(interface{ CloseWrite() error })
-	if cause != nil || closeBy.IsZero() || l.backlog == nil && outstanding <= 0 || !ok {
+	nothingPending := l.backlog == nil && outstanding <= 0
+	if cause != nil || closeBy.IsZero() || nothingPending || !ok {
 		return false
 	}
 	return half.CloseWrite() == nil && l.conn.SetReadDeadline(closeBy) == nil

@@ -91,7 +91,9 @@ func (l *Events) Record(e pocketmq.Event) {
 	for _, f := range reflect.VisibleFields(v.Type()) {
 		value := v.FieldByIndex(f.Index)
 		inBase := f.Index[0] == 0 // every event begins with EventBase
-		if f.Anonymous || inBase && (f.Name != "Dropped" || value.IsZero()) || value.Kind() == reflect.Interface && value.IsNil() {
+		hiddenBase := inBase && (f.Name != "Dropped" || value.IsZero())
+		isNil := value.Kind() == reflect.Interface && value.IsNil()
+		if f.Anonymous || hiddenBase || isNil {
 			continue
 		}
 		if t, ok := reflect.TypeAssert[time.Time](value); ok {

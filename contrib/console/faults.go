@@ -64,7 +64,7 @@ func (q faultRequest) fault() (pocketmq.Fault, error) {
 		return f, refuse(http.StatusBadRequest, "give request or code, not both")
 	case q.Times < 0 || q.Delay < 0 || q.Code < 0 || q.ErrorCode < 0:
 		return f, refuse(http.StatusBadRequest, "times, delay, code and errorCode must not be negative")
-	case q.Drop && q.DropReply || f.Err != nil && (q.Drop || q.DropReply):
+	case q.Drop && q.DropReply, f.Err != nil && (q.Drop || q.DropReply):
 		return f, refuse(http.StatusBadRequest, "give only one of error, drop and dropReply")
 	}
 	return f, nil

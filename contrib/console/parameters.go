@@ -101,7 +101,9 @@ func (d *duration) UnmarshalText(text []byte) error {
 	}
 	n, badDays := strconv.ParseUint(days, 10, 16)
 	parsed, err := time.ParseDuration(rest)
-	if err != nil || badDays != nil || ok && parsed < 0 || parsed > math.MaxInt64-time.Duration(n)*day {
+	malformed := err != nil || badDays != nil || ok && parsed < 0
+	overflows := parsed > math.MaxInt64-time.Duration(n)*day
+	if malformed || overflows {
 		return refuse(http.StatusBadRequest, "duration %q must look like 500ms, 1m30s, 48h or 3d", text)
 	}
 	*d = duration(time.Duration(n)*day + parsed)

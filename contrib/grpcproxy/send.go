@@ -166,7 +166,8 @@ func typeOf(sys *pb.SystemProperties) (proxy.Type, error) {
 		return "", refuse(pb.Code_BAD_REQUEST, "the priority is %d, must not be negative", sys.GetPriority())
 	case sys.GetLiteTopic() != "":
 		if at != nil || sys.GetMessageGroup() != "" || sys.Priority != nil || sys.MessageType == pb.MessageType_TRANSACTION {
-			return "", refuse(pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "a message with a lite topic can have no message group, delivery time, priority or transaction")
+			return "", refuse(pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE,
+				"a message with a lite topic can have no message group, delivery time, priority or transaction")
 		}
 		return proxy.Lite, checkLiteTopic(sys.GetLiteTopic())
 	case sys.MessageType == pb.MessageType_TRANSACTION:
@@ -189,8 +190,9 @@ func (s *service) checkProperties(user map[string]string, sys *pb.SystemProperti
 	size := len(tag)
 	for name, value := range user {
 		size += len(name) + len(value)
+		empty := isBlank(name) || value == ""
 		switch {
-		case hasControl(name) || hasControl(value) || refuseEmpty && (isBlank(name) || value == ""):
+		case hasControl(name) || hasControl(value) || refuseEmpty && empty:
 			return refuse(pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the name or the value of property %q is empty or has a control character: omit or encode it",
 				truncate.Name(name))
 		case name == message.PropShardingKey, name == message.PropTraceContext, name == message.PropCheckImmunityTime, name == message.PropTransactionID:
@@ -207,7 +209,8 @@ func (s *service) checkProperties(user map[string]string, sys *pb.SystemProperti
 	}
 	switch {
 	case len(user) > maxProperties || size > maxPropertyBytes:
-		return refuse(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE, "%d properties take %d bytes with the tag and keys; the limits are %d and %d: move content to the body",
+		return refuse(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE,
+			"%d properties take %d bytes with the tag and keys; the limits are %d and %d: move content to the body",
 			len(user), size, maxProperties, maxPropertyBytes)
 	case len(sys.BornHost)+len(sys.GetTraceContext()) > maxContextBytes:
 		return refuse(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE, "the born host and the trace context have more than %d bytes: shorten them", maxContextBytes)

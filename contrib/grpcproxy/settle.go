@@ -49,7 +49,9 @@ func (s *service) ChangeInvisibleDuration(ctx context.Context, q *pb.ChangeInvis
 	return &pb.ChangeInvisibleDurationResponse{Status: statusOf(err), ReceiptHandle: cmp.Or(next, q.ReceiptHandle)}, nil
 }
 
-func (s *service) ForwardMessageToDeadLetterQueue(ctx context.Context, q *pb.ForwardMessageToDeadLetterQueueRequest) (*pb.ForwardMessageToDeadLetterQueueResponse, error) {
+func (s *service) ForwardMessageToDeadLetterQueue(
+	ctx context.Context, q *pb.ForwardMessageToDeadLetterQueueRequest,
+) (*pb.ForwardMessageToDeadLetterQueueResponse, error) {
 	return &pb.ForwardMessageToDeadLetterQueueResponse{Status: statusOf(s.serve(ctx, func(ctx context.Context, session *proxy.Session) error {
 		d, err := settleOf(q.Group, q.Topic, q.ReceiptHandle, q.GetLiteTopic())
 		if err != nil {

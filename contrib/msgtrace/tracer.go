@@ -105,7 +105,11 @@ func (t *Tracer) Send(_ context.Context, s pocketmq.SendInfo) (func(pocketmq.Sen
 			}
 			t.add(r)
 			if s.Transactional {
-				r.Kind, r.Time, r.Type, r.TransactionID, r.Decision = TransactionEnded, time.Now(), 2, res.TransactionID, decision(res.TransactionState)
+				r.Kind = TransactionEnded
+				r.Time = time.Now()
+				r.Type = 2
+				r.TransactionID = res.TransactionID
+				r.Decision = decision(res.TransactionState)
 				t.add(r)
 			}
 		}
@@ -140,7 +144,10 @@ func (t *Tracer) Consume(ctx context.Context, c pocketmq.ConsumeInfo, next func(
 	code := 2 // unless next returns
 	defer func() {
 		for _, r := range records {
-			r.Kind, r.Took, r.Success, r.ResultCode = HandlerEnded, time.Since(began), code == 0, code
+			r.Kind = HandlerEnded
+			r.Took = time.Since(began)
+			r.Success = code == 0
+			r.ResultCode = code
 			t.add(r)
 		}
 	}()

@@ -82,7 +82,8 @@ func (a *account) all() []send {
 // means any group.
 func (a *account) acknowledged(group string, from, till time.Duration) (n int) {
 	for _, s := range a.all() {
-		if s.err == nil && (group == "" || s.group == group) && from <= s.end && s.end < till {
+		inPeriod := from <= s.end && s.end < till
+		if s.err == nil && (group == "" || s.group == group) && inPeriod {
 			n++
 		}
 	}

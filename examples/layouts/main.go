@@ -65,7 +65,8 @@ func layouts() []layout {
 
 func main() {
 	flag.Usage = func() {
-		fmt.Fprintf(flag.CommandLine.Output(), "Layouts starts the common cluster layouts, and shows what happens to\nsends and reads when a master is gone.\n\n"+
+		fmt.Fprintf(flag.CommandLine.Output(), "Layouts starts the common cluster layouts, and shows what happens to\n"+
+			"sends and reads when a master is gone.\n\n"+
 			"Usage: go run ./examples/layouts [name ...]\n\n")
 		for _, l := range layouts() {
 			fmt.Fprintf(flag.CommandLine.Output(), "  %-16s %s\n", l.name, l.about)

@@ -161,7 +161,9 @@ func judge(s *walk.Story, rows []row) error {
 		{strings.Trim(nearby.owners[1][:8], "AC") == "" && strings.Trim(nearby.owners[1][8:], "BD") == "",
 			"MACHINE_ROOM_NEARBY: no member consumes from the other room while each has its own members"},
 		{strings.Count(config.owners[2], "-") == 4, "CONFIG: bert is gone, and his 4 queues have no owner"},
-		{cost(stick) < cost(avg) && cost(stick) < cost(circle) && stick.uneven == 1, fmt.Sprintf("STICKY: as even as AVG, with %d moves; AVG has %d, AVG_BY_CIRCLE %d; 8 is the least that is possible", cost(stick), cost(avg), cost(circle))},
+		{cost(stick) < cost(avg) && cost(stick) < cost(circle) && stick.uneven == 1,
+			fmt.Sprintf("STICKY: as even as AVG, with %d moves; AVG has %d, AVG_BY_CIRCLE %d; 8 is the least that is possible",
+				cost(stick), cost(avg), cost(circle))},
 		{strings.Count(can.owners[1], "D") == 1 && strings.Count(can.owners[2], "D") == 1, "CANARY: dora has one queue, regardless of the other members"},
 	} {
 		if !claim.holds {

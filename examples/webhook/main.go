@@ -34,7 +34,10 @@ func main() {
 		log.Fatal(err)
 	}
 	server := &http.Server{Addr: *listen, Handler: routes, ReadTimeout: 10 * time.Second}
-	go func() { log.Print(server.ListenAndServe()); stop() }()
+	go func() {
+		log.Print(server.ListenAndServe())
+		stop()
+	}()
 	<-ctx.Done()
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()

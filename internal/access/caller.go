@@ -124,7 +124,8 @@ func (c *Caller) Topic(topic string, need acl.Perm) error {
 	case c.account == nil:
 	case prefix != "":
 		perm = c.perm(topicKind, topic, len(prefix), need)
-		if perm == 0 && (prefix == message.RetryPrefix || c.account.admin || need&acl.Sub != 0 && c.listsGroup(group)) {
+		followsGroup := prefix == message.RetryPrefix || c.account.admin || need&acl.Sub != 0 && c.listsGroup(group)
+		if perm == 0 && followsGroup {
 			return c.group(group, need&^acl.Pub|acl.Sub)
 		}
 	case topic == "" || isInternal(topic) || need&acl.Pub == 0 && slices.Contains(c.policy.private, topic):

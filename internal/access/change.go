@@ -119,7 +119,8 @@ func (s *Store) repeats(c *Caller, e Edit, addr string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.recent[e.Name]
-	if l == nil || l.author != c.proved || c.proved.IsZero() && !c.IsAdmin() ||
+	anonymous := c.proved.IsZero() && !c.IsAdmin()
+	if l == nil || l.author != c.proved || anonymous ||
 		time.Since(l.at) >= repeatWindow || slices.Contains(l.brokers, addr) || !reflect.DeepEqual(l.edit, e) {
 		return false
 	}

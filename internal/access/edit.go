@@ -48,7 +48,10 @@ func ParseEdit(request protocol.Request) (e Edit, err error) {
 		e.disabled = new(q.User.Disabled)
 		err = cmp.Or(checkName(e.Name), checkSecret(e.secret))
 	case *protocol.UpdateUserRequest:
-		e.Name, e.secret, e.admin, e.disabled = q.Name, q.Secret, clone(q.Admin), clone(q.Disabled)
+		e.Name = q.Name
+		e.secret = q.Secret
+		e.admin = clone(q.Admin)
+		e.disabled = clone(q.Disabled)
 		if !e.secret.IsZero() {
 			err = checkSecret(e.secret)
 		}

@@ -86,7 +86,8 @@ func (r resource) String() string {
 }
 
 func (r resource) matches(k kind, name string) bool {
-	return (r.kind == k || r.kind == anyKind) && (r.name == name || r.specificity != exact && strings.HasPrefix(name, r.name))
+	kindMatches := r.kind == k || r.kind == anyKind
+	return kindMatches && (r.name == name || r.specificity != exact && strings.HasPrefix(name, r.name))
 }
 
 // entry is a permission of a runtime account. Its exported fields are stored. Java: PolicyEntry.

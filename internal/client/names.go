@@ -6,7 +6,10 @@ import "strings"
 // another case, or the name without its namespace.
 func SimilarNames(name string, known []string) (names []string) {
 	for _, k := range known {
-		if k != name && !reserved(k) && (similar(name, []string{k}) != "" || strings.EqualFold(k, name) || strings.HasSuffix(k, "%"+name)) {
+		if k == name || reserved(k) {
+			continue
+		}
+		if similar(name, []string{k}) != "" || strings.EqualFold(k, name) || strings.HasSuffix(k, "%"+name) {
 			names = append(names, k)
 		}
 	}

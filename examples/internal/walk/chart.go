@@ -119,7 +119,8 @@ func (c *Chart) WriteSVG(to io.Writer) error {
 	notesTop := bottom + 58 + legendRows*20 + 6
 	height := notesTop + len(c.Notes)*laneHeight
 
-	fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" font-family="Helvetica, Arial, sans-serif" font-size="11" fill="#333333">`+"\n", chartWidth, height, chartWidth, height)
+	fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" `+
+		`font-family="Helvetica, Arial, sans-serif" font-size="11" fill="#333333">`+"\n", chartWidth, height, chartWidth, height)
 	fmt.Fprintf(w, "<title>%s</title>\n", escape(c.Title))
 	fmt.Fprintf(w, `<rect width="%d" height="%d" fill="#ffffff"/>`+"\n", chartWidth, height)
 	fmt.Fprintf(w, `<text x="16" y="28" font-size="18" font-weight="bold">%s</text>`+"\n", escape(c.Title))

@@ -103,7 +103,8 @@ func (p *ProcessSpec) loadACL(shared map[string]sharedValue) (cfg *acl.Config, e
 				shared[aclSwitchName(i)].origin, cause, p.withoutACLFile(i))
 		}
 	} else if !p.initialUser.IsZero() {
-		return nil, fmt.Errorf("%s: %s has no effect without access control: set authenticationEnabled=true, or remove it", shared[initialUserKey].origin, initialUserKey)
+		return nil, fmt.Errorf("%s: %s has no effect without access control: set authenticationEnabled=true, or remove it",
+			shared[initialUserKey].origin, initialUserKey)
 	} else {
 		return nil, nil
 	}

@@ -60,7 +60,8 @@ func (s *Settings) namesOwnServers(ctx context.Context, addrs []string) bool {
 	for _, text := range addrs {
 		addr, err := format.ParseAddr(ctx, text)
 		i := slices.IndexFunc(s.NameServers, func(n *nameServerSpec) bool {
-			return n.Addr() == addr || n.Host.IsUnspecified() && n.port == int(addr.Port()) && (addr.Addr().IsLoopback() || addr.Addr() == s.Advertise)
+			isThisHost := addr.Addr().IsLoopback() || addr.Addr() == s.Advertise
+			return n.Addr() == addr || n.Host.IsUnspecified() && n.port == int(addr.Port()) && isThisHost
 		})
 		if err != nil || i < 0 {
 			return false

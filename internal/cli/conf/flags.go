@@ -221,7 +221,10 @@ func (f *Flags) addGroups(ctx context.Context, list string) error {
 		}
 		for id := range 1 + slaves {
 			b := NewBrokerSpec("-group " + name)
-			b.Config.Name, b.Config.ID, b.Host, b.port = name, int64(id), format.Loopback(), 0
+			b.Config.Name = name
+			b.Config.ID = int64(id)
+			b.Host = format.Loopback()
+			b.port = 0
 			if id < len(addrs) {
 				b.Origin, b.Host, b.port = "-group "+text, addrs[id].Addr(), int(addrs[id].Port())
 			}
@@ -279,7 +282,8 @@ type listens []listen
 // add records an address, unless it is taken.
 func (ls *listens) add(origin string, addr netip.AddrPort) error {
 	for _, l := range *ls {
-		if addr.Port() > 0 && l.addr.Port() == addr.Port() && (l.addr.Addr() == addr.Addr() || l.addr.Addr().IsUnspecified() || addr.Addr().IsUnspecified()) {
+		hostsOverlap := l.addr.Addr() == addr.Addr() || l.addr.Addr().IsUnspecified() || addr.Addr().IsUnspecified()
+		if addr.Port() > 0 && l.addr.Port() == addr.Port() && hostsOverlap {
 			return fmt.Errorf("port already used by %s: choose another port or 0", l.origin)
 		}
 	}

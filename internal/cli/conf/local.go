@@ -32,7 +32,9 @@ func (f *Flags) localIgnores(name string) bool {
 
 // sets reports whether a flag replaces a key of the files.
 func (f *Flags) sets(name string) bool {
-	return (f.advertise.IsValid() || f.port.File != "") && (name == "brokerIP1" || name == "brokerIP2") ||
+	advertises := f.advertise.IsValid() || f.port.File != ""
+	isAddress := name == "brokerIP1" || name == "brokerIP2"
+	return advertises && isAddress ||
 		slices.ContainsFunc(slices.Concat(f.ofProcess, f.ofBrokers), func(a assignment) bool { return a.key == name })
 }
 

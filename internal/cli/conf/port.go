@@ -39,7 +39,8 @@ func (f *Flags) definePort(cmd *cobra.Command) {
 		f.advertise, f.port.Advertised = at.Addr(), at.Port()
 		return err
 	})
-	flags.Func("advertise-file", "with -listen: wait until `FILE` holds HOST:PORT and a newline, delete it, and advertise that address", func(text string) error {
+	flags.Func("advertise-file", "with -listen: wait until `FILE` holds HOST:PORT and a newline, "+
+		"delete it, and advertise that address", func(text string) error {
 		f.port.File = format.ExpandHome(text)
 		if text == "" {
 			return errors.New("empty path: name the file that will hold the address")
@@ -181,9 +182,11 @@ func (f *Flags) checkForwarding(s *Settings) error {
 	case f.port.Advertised != 0 && inner.Port() == 0:
 		return errors.New("-advertise HOST:PORT needs a fixed port to forward to: set one, as in -listen :9876")
 	case f.PrintConfig:
-		s.Notes = append(s.Notes, "config files have no keys for -listen, -advertise-file or the port of -advertise: repeat these flags when you serve this one")
+		s.Notes = append(s.Notes, "config files have no keys for -listen, -advertise-file or the port of -advertise: "+
+			"repeat these flags when you serve this one")
 	case !f.port.Listen.IsValid():
-		s.Notes = append(s.Notes, fmt.Sprintf("the port of -advertise must lead to the broker at %v; to forward a single port for all servers, use -listen", inner))
+		s.Notes = append(s.Notes, fmt.Sprintf("the port of -advertise must lead to the broker at %v; "+
+			"to forward a single port for all servers, use -listen", inner))
 	}
 	return nil
 }

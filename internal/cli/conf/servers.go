@@ -568,7 +568,11 @@ func (b *BrokerSpec) OwnConfig(dir string, nameServers []string, t pocketmq.Tran
 	c.ID = b.Config.ID
 	c.Dir = cmp.Or(b.Config.Dir, dir)
 	c.Strict = b.Config.Strict
-	c.Addr, c.HAAddr, c.NameServers, c.Transport, c.Durable = b.Addr().String(), b.haAddr(), b.Config.NameServers, t, b.Config.Durable
+	c.Addr = b.Addr().String()
+	c.HAAddr = b.haAddr()
+	c.NameServers = b.Config.NameServers
+	c.Transport = t
+	c.Durable = b.Config.Durable
 	if c.NameServers == nil {
 		c.NameServers = nameServers
 	}

@@ -311,7 +311,8 @@ func (f *Flags) checkChaos(s *Settings) error {
 	case s.Process.Dir != "":
 		return fmt.Errorf("-chaos would store duplicates in %s: remove -dir or pocketmq.dir to use a temporary directory", s.Process.Dir)
 	case i >= 0:
-		return fmt.Errorf("%s: -chaos would store duplicates in storePathRootDir=%s: remove the key, or add -local", s.Brokers[i].Origin, s.Brokers[i].Config.Dir)
+		return fmt.Errorf("%s: -chaos would store duplicates in storePathRootDir=%s: remove the key, or add -local",
+			s.Brokers[i].Origin, s.Brokers[i].Config.Dir)
 	case f.PrintConfig:
 		s.Notes = append(s.Notes, fmt.Sprintf("config files have no key for chaos: add -chaos %v when you serve this one", f.Chaos))
 	}

@@ -91,7 +91,8 @@ func defineTopicFlags(f *ClientFlags, cmd *cobra.Command, t *pocketmq.TopicConfi
 		t.MaxAge, err = format.ParseMaxAge(text)
 		return err
 	})
-	flags.Func("lite-expiration", "delete a lite topic after `TIME` without a message: 15m to 30d, or never (new topics: never)", func(text string) (err error) {
+	flags.Func("lite-expiration", "delete a lite topic after `TIME` without a message: "+
+		"15m to 30d, or never (new topics: never)", func(text string) (err error) {
 		if t.LiteExpiration, err = format.ParseTopicRetention(text); err != nil || t.LiteExpiration == pocketmq.RetentionOfBroker {
 			return errors.New("want a time from 15m to 30d, or never")
 		}

@@ -26,7 +26,10 @@ type webServer struct {
 
 // startHTTP serves the console of c. cfg holds what the flags do not. Requests get the values of ctx.
 func startHTTP(ctx context.Context, h *conf.HTTPFlags, c *pocketmq.Cluster, cfg console.Config, log *slog.Logger) (*webServer, error) {
-	cfg.AllowChanges, cfg.Token, cfg.Hosts, cfg.Metrics = h.Write, h.Token, h.Hosts, prometheus.Handler(c)
+	cfg.AllowChanges = h.Write
+	cfg.Token = h.Token
+	cfg.Hosts = h.Hosts
+	cfg.Metrics = prometheus.Handler(c)
 	handler, err := console.New(c, cfg)
 	if err != nil {
 		return nil, command.UsageError{Err: err}

@@ -50,7 +50,8 @@ func (a *Admin) awaitMasters(ctx context.Context, why purpose, names []string, l
 		}
 		needed := why == forChange && (len(names) > 0 || !slices.ContainsFunc(groups, hasMaster))
 		i := slices.IndexFunc(groups, func(b protocol.BrokerData) bool {
-			return !hasMaster(b) && (len(names) == 0 || slices.Contains(names, b.BrokerName)) && (needed || a.elects(wait, b))
+			selected := len(names) == 0 || slices.Contains(names, b.BrokerName)
+			return !hasMaster(b) && selected && (needed || a.elects(wait, b))
 		})
 		if i < 0 && wait.Err() == nil {
 			return groups, nil

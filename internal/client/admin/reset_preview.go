@@ -21,7 +21,8 @@ func (a *Admin) PreviewLite(ctx context.Context, group, topic string, to time.Ti
 	}
 	results, err := onTopicMasters(ctx, a, topic, func(ctx context.Context, m master) (map[int]int64, error) {
 		info, err := callMaster(ctx, a, m, &protocol.GetLiteGroupInfoRequest{Group: group, At: max(to.UnixMilli(), 1)})
-		if client.IsServerError(err) || errors.Is(err, protocol.ErrNotSupported) || err == nil && (info.Topic != topic || info.Progress == nil) {
+		noProgress := err == nil && (info.Topic != topic || info.Progress == nil)
+		if client.IsServerError(err) || errors.Is(err, protocol.ErrNotSupported) || noProgress {
 			return nil, nil // it is not bound there, or the broker is RocketMQ or an older release
 		} else if err != nil {
 			return nil, err

@@ -55,8 +55,10 @@ func (s Search) page(found []*message.Ext) []*message.Ext {
 }
 
 func (s Search) matches(m *message.Ext) bool {
-	return (s.Key == "" || slices.Contains(m.Keys, s.Key)) && s.Tags.MatchTag(m.Tag) &&
-		(s.To.IsZero() || !m.StoreTime.Truncate(time.Millisecond).After(s.To)) && (s.After == nil || s.compare(s.After, m) < 0)
+	hasKey := s.Key == "" || slices.Contains(m.Keys, s.Key)
+	inTime := s.To.IsZero() || !m.StoreTime.Truncate(time.Millisecond).After(s.To)
+	afterCursor := s.After == nil || s.compare(s.After, m) < 0
+	return hasKey && s.Tags.MatchTag(m.Tag) && inTime && afterCursor
 }
 
 // Search returns up to s.Limit messages.

@@ -117,7 +117,8 @@ func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, mas
 		if err := edit(m.name, &c); err != nil {
 			return err
 		}
-		if err := requireRunning(all); err != nil && !explicit && (c.Order != ordered || ordered && partial.WriteQueues != 0) {
+		changesOrder := c.Order != ordered || ordered && partial.WriteQueues != 0
+		if err := requireRunning(all); err != nil && !explicit && changesOrder {
 			return err // the name servers hold the order
 		}
 		configs = append(configs, c)

@@ -101,9 +101,9 @@ func signalRoom(queues []*heldQueue) {
 // hasRoomLocked reports whether the limits of one queue allow a pull.
 func (fc *flowControl) hasRoomLocked(h *heldQueue) bool {
 	cfg, p := fc.cfg, &h.pq
-	return !h.blocked && p.count+min(cfg.PullBatchSize, cfg.MaxCached) <= cfg.MaxCached &&
-		p.bytes < cfg.MaxCachedBytes &&
-		(cfg.Orderly || p.span() <= cfg.MaxSpan)
+	fitsCache := p.count+min(cfg.PullBatchSize, cfg.MaxCached) <= cfg.MaxCached &&
+		p.bytes < cfg.MaxCachedBytes
+	return !h.blocked && fitsCache && (cfg.Orderly || p.span() <= cfg.MaxSpan)
 }
 
 // noteFullBroker follows a send-back that was refused for lack of space.

@@ -80,7 +80,10 @@ func (c *Consumer) Metrics() (list []TopicMetrics) {
 	for _, k := range slices.SortedFunc(maps.Keys(topics), metrics.Key.Compare) {
 		t, m := topics[k], r.stats.meters.At(k)
 		consumed := m.consumed.Traffic(r.stats.began, now)
-		t.Topic, t.Received, t.Consumed, t.Failed = k.Topic, m.pulls.Total().Count, consumed.Messages, m.failed.Total().Count
+		t.Topic = k.Topic
+		t.Received = m.pulls.Total().Count
+		t.Consumed = consumed.Messages
+		t.Failed = m.failed.Total().Count
 		t.ConsumeRate, t.ConsumeTime = consumed.Rate, m.handlerTime.Snapshot()
 		list = append(list, t)
 	}

@@ -128,7 +128,11 @@ func (pp *popper) awaitMessages(ctx context.Context, h *heldQueue) {
 	began := time.Now()
 	addr, _ := pp.cfg.client.MasterAddr(h.queue.BrokerName)
 	pp.table.mu.Lock()
-	h.lastPull, h.pulling, h.forMaster, h.cancelPull = began, true, cmp.Or(addr, "no master"), cancel // for followMasters
+	// These are for followMasters.
+	h.lastPull = began
+	h.pulling = true
+	h.forMaster = cmp.Or(addr, "no master")
+	h.cancelPull = cancel
 	pp.table.mu.Unlock()
 	has, err := pp.notification(turn, h.queue, pp.cfg.PullSuspend)
 	if has || permanent(err) { // the pop then reports the refusal to its caller

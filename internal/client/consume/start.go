@@ -62,7 +62,8 @@ func (so *startOffsets) pointOf(q message.Queue, sub subscription) startPoint {
 // each Start, Subscribe or first Assign that sees the topic's route. members is the size of the
 // consumer group.
 func (so *startOffsets) plan(ctx context.Context, rd *round, route *client.Route, sub subscription, share []message.Queue, members int) error {
-	if !rd.start && !rd.awaited[sub.topic] || so.plans[sub.topic].planned || sub.internal || so.cfg.From == protocol.ConsumeFromFirst {
+	beginsTopic := rd.start || rd.awaited[sub.topic]
+	if !beginsTopic || so.plans[sub.topic].planned || sub.internal || so.cfg.From == protocol.ConsumeFromFirst {
 		return nil
 	}
 	queues := route.Subscribe

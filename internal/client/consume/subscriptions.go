@@ -106,7 +106,9 @@ func (s *subscriptions) set(topic string, f Filter, now time.Time) (ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sub, known := s.byTopic[topic]
-	if s.assigned || known && (sub.internal && !s.polled || !sub.internal && sub.filter.equal(f)) {
+	staysInternal := known && sub.internal && !s.polled
+	unchanged := known && !sub.internal && sub.filter.equal(f)
+	if s.assigned || staysInternal || unchanged {
 		return !s.assigned
 	}
 	if !known || sub.internal {

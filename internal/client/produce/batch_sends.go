@@ -121,7 +121,10 @@ func (p *Producer) joinShared(ctx context.Context, to destination, q *protocol.S
 	if r == nil || r.closed || len(*r.buf)+len(q.Body)+len(q.Properties) > p.batchLimit(to.broker) {
 		before := r
 		r = &sharedRequest{req: p.request(q.Topic, nil, q.BornTime), buf: p.bodies.get(), done: make(chan struct{})}
-		r.req.Batch, r.req.Shared, r.req.QueueID, *r.buf = true, true, q.QueueID, (*r.buf)[:0]
+		r.req.Batch = true
+		r.req.Shared = true
+		r.req.QueueID = q.QueueID
+		*r.buf = (*r.buf)[:0]
 		left := time.Until(deadline)
 		r.firstDeadline, r.tolerance = deadline, left/deadlineParts
 		if p.cfg.Sharing == ShareAtOnce {

@@ -83,7 +83,8 @@ func (p *Producer) exchange(ctx context.Context, m *message.Message, id string, 
 			if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				return nil, fmt.Errorf("waiting for the reply to request %s: %w", stored.MsgID, ctx.Err())
 			}
-			return nil, protocol.Tagged(fmt.Sprintf("request %s is stored, but got no reply within %v; check that a consumer of topic %q replies, or give the context a later deadline",
+			return nil, protocol.Tagged(fmt.Sprintf("request %s is stored, but got no reply within %v; "+
+				"check that a consumer of topic %q replies, or give the context a later deadline",
 				stored.MsgID, ttl.Round(time.Millisecond), m.Topic), protocol.ErrTimeout, ctx.Err())
 		}
 	}

@@ -172,8 +172,13 @@ func (t *Table[V]) update(now time.Time, edit func(*Tx[V]) error) (_ Diff[V], ov
 		_, ok := t.unsaved[name]
 		return ok
 	})
-	if err != nil || !tx.Changed() && tx.version == base && !confirms && !(tx.persist && t.dirty) {
+	if err != nil {
 		return Diff[V]{}, false, err
+	}
+	unchanged := !tx.Changed() && tx.version == base
+	mustSave := confirms || tx.persist && t.dirty
+	if unchanged && !mustSave {
+		return Diff[V]{}, false, nil
 	}
 	t.rebaseLocked(tx, &base)
 	changed, revision := slices.Sorted(maps.Keys(tx.edits)), t.revision

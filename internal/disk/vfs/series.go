@@ -190,7 +190,9 @@ func (s *Series) Stamped(st FileState) bool {
 func (s *Series) Match(states []FileState) bool {
 	for i, st := range states {
 		info, err := os.Stat(s.Describe(st).Path)
-		if err != nil || st.Blocks < 1 || info.Size() < int64(st.Blocks)*BlockSize || !s.Stamped(st) || i > 0 && st.Number != states[i-1].Number+1 {
+		incomplete := err != nil || st.Blocks < 1 || info.Size() < int64(st.Blocks)*BlockSize
+		followsGap := i > 0 && st.Number != states[i-1].Number+1
+		if incomplete || !s.Stamped(st) || followsGap {
 			return false
 		}
 	}

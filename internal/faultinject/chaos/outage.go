@@ -45,7 +45,8 @@ func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *track
 		return false
 	}
 	r.noteFailure(m, disconnect)
-	r.report(b, m, disconnect, "was being sent when its producer's connection to %s broke. Other sends in flight failed too, and one-way ones may be lost", b.Env().Name)
+	r.report(b, m, disconnect, "was being sent when its producer's connection to %s broke. "+
+		"Other sends in flight failed too, and one-way ones may be lost", b.Env().Name)
 	r.mu.Lock()
 	r.broken[s] = true
 	r.mu.Unlock()

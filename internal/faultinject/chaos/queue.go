@@ -149,7 +149,9 @@ func (r *run) holds(b Broker, s *node.Session, k *mark, group string, reader Rea
 		v.since = now
 	}
 	age := now.Sub(v.since)
-	held := !v.waited && (k.kind == slowQueue && age < slowFor || k.kind == duplicate && age < copyPatience && reader.Committed < k.offset)
+	slowed := k.kind == slowQueue && age < slowFor
+	awaitsCommit := k.kind == duplicate && age < copyPatience && reader.Committed < k.offset
+	held := !v.waited && (slowed || awaitsCommit)
 	released := !held && !v.waited
 	v.waited = !held
 	r.mu.Unlock()
@@ -169,7 +171,8 @@ func (r *run) holds(b Broker, s *node.Session, k *mark, group string, reader Rea
 		held = true // the next owner gets the duplicate
 		k.message.reached |= rebalance
 	}
-	if !held && !v.passed && (k.kind.has(duplicate|lostResponse) || k.kind == slowQueue && r.overtakenLocked(k.message)) {
+	passesNow := !held && !v.passed
+	if passesNow && (k.kind.has(duplicate|lostResponse) || k.kind == slowQueue && r.overtakenLocked(k.message)) {
 		k.message.reached |= k.kind
 	}
 	v.passed = v.passed || !held

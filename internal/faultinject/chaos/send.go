@@ -195,9 +195,10 @@ func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs
 		r.topics[strings.Clone(q.Topic)] = t
 	}
 	open := t.count < lastNumber
+	outageSince := func(m *tracked) bool { return r.broken[m.session] || r.broken[s] || m.restarts != r.restarts }
 	for _, it := range itemsOf(q.Topic, q.Properties, q.Body, q.Batch) {
 		// Java reuses the key when a Message is sent again. An outage may have lost a response.
-		if m := t.messages[it.identity]; m != nil && (m.failed || m.session != s && (r.broken[m.session] || r.broken[s] || m.restarts != r.restarts)) {
+		if m := t.messages[it.identity]; m != nil && (m.failed || m.session != s && outageSince(m)) {
 			msgs = append(msgs, m)
 		} else if m := t.failed[it.content()]; m != nil && m.failed { // the application has built it again
 			delete(t.failed, m.content)
@@ -212,7 +213,11 @@ func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs
 		}
 	}
 	for _, m := range slices.Backward(msgs) {
-		t.messages[m.identity], m.failed, m.session, m.restarts, m.unrepeated = m, true, s, r.restarts, 0
+		t.messages[m.identity] = m
+		m.failed = true
+		m.session = s
+		m.restarts = r.restarts
+		m.unrepeated = 0
 	}
 	return msgs
 }

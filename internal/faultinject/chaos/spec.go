@@ -137,7 +137,8 @@ func (s Spec) plan(topic string, n int) map[int]kinds {
 	random := rand.New(rand.NewChaCha8(sha256.Sum256(fmt.Appendf(nil, "%d %d %s", s.seed, first, topic))))
 	outage := disconnect
 	// After a restart a consumer pauses for 3 s by default, which is too long for a small test.
-	if heads := random.IntN(2) == 0; s.kinds.has(restart) && (first > 1 || s.named) && (heads || !s.kinds.has(disconnect)) {
+	mayRestart := s.kinds.has(restart) && (first > 1 || s.named)
+	if heads := random.IntN(2) == 0; mayRestart && (heads || !s.kinds.has(disconnect)) {
 		outage = restart
 	}
 	plan := make(map[int]kinds)

@@ -197,7 +197,8 @@ func (c *Conn) Close() error {
 		return c.opError("close", net.ErrClosed)
 	}
 	c.err = net.ErrClosed
-	if c.shut || c.server.abandoned() || !c.link.SilentBack && !c.sending && len(c.out.segments) == 0 {
+	nothingToDefer := !c.link.SilentBack && !c.sending && len(c.out.segments) == 0
+	if c.shut || c.server.abandoned() || nothingToDefer {
 		c.mu.Unlock()
 		return c.closeNow()
 	}

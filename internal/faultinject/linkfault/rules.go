@@ -179,7 +179,9 @@ func (r *Rules) add(n rule) {
 	n.a, n.b = canonical(n.a), canonical(n.b)
 	r.edit(n.a, n.b, func(rules []rule, _ func(string) string) []rule {
 		return append(slices.DeleteFunc(rules, func(o rule) bool {
-			return o.kind == n.kind && (o.a == n.a && o.b == n.b || n.kind != cutOneWay && o.a == n.b && o.b == n.a)
+			same := o.a == n.a && o.b == n.b
+			reversed := o.a == n.b && o.b == n.a
+			return o.kind == n.kind && (same || n.kind != cutOneWay && reversed)
 		}), n)
 	})
 }
@@ -197,7 +199,8 @@ func (r *Rules) remove(a, b string, of func(kind) bool) {
 			return given == ruled || given != faulttarget.Any && faulttarget.Matches(name(given), name(ruled))
 		}
 		return slices.DeleteFunc(rules, func(o rule) bool {
-			return of(o.kind) && (covers(a, o.a) && covers(b, o.b) || covers(b, o.a) && covers(a, o.b))
+			between := covers(a, o.a) && covers(b, o.b) || covers(b, o.a) && covers(a, o.b)
+			return of(o.kind) && between
 		})
 	})
 }

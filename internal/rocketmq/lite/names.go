@@ -58,7 +58,9 @@ func (t Topic) Series() string {
 // CheckName checks the name of a lite topic.
 func CheckName(name string) error {
 	if name == "" || len(name) > MaxName || strings.ContainsFunc(name, func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_')
+		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
+		digit := '0' <= r && r <= '9'
+		return !(letter || digit || r == '-' || r == '_')
 	}) {
 		return fmt.Errorf("lite topic %.80q must be 1 to %d of the characters a-z A-Z 0-9 _ -", name, MaxName)
 	}

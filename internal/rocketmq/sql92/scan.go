@@ -151,5 +151,6 @@ func oneOf(s string, i int, set string) bool { return i < len(s) && strings.Inde
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
 func isLetter(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || c == '_' || c == '$'
+	alphabetic := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+	return alphabetic || c == '_' || c == '$'
 }

@@ -120,7 +120,10 @@ func (n *Network) listenLocked(at protocol.Listen, addr, advertised netip.AddrPo
 			return nil, fmt.Errorf("address %v of %s is in use by %s; close that or choose another address", a, at.Node, other.node.name)
 		}
 	}
-	l.net, l.node, l.ip, l.addr = n, nd, bind[0].Addr(), bind[0].String()
+	l.net = n
+	l.node = nd
+	l.ip = bind[0].Addr()
+	l.addr = bind[0].String()
 	l.sessions = make(map[*session]struct{})
 	for _, a := range bind {
 		n.book.bind(nd, a)
@@ -168,7 +171,10 @@ func (l *listener) group() string {
 
 // serves reports whether l is the broker that d expects.
 func (l *listener) serves(d protocol.Dial) bool {
-	return l.cluster == "" || (d.Cluster == "" || d.Cluster == l.cluster) && (d.Broker == "" || d.Broker == l.group())
+	if l.cluster == "" {
+		return true
+	}
+	return (d.Cluster == "" || d.Cluster == l.cluster) && (d.Broker == "" || d.Broker == l.group())
 }
 
 // Addr is the address that peers dial.

@@ -59,8 +59,9 @@ func (f *forward) awaitIdle(ctx context.Context) (next time.Time, err error) {
 		f.discover(ctx)
 		f.observe(ctx)
 		for _, g := range f.groups {
+			cannotCatchUp := !g.online || g.stalled || g.flooded
 			switch grown := !maps.EqualFunc(g.queues, g.target, func(a, b progress) bool { return a.end == b.end }); {
-			case !g.online || g.stalled || g.flooded || !grown && g.lag() == 0:
+			case cannotCatchUp || !grown && g.lag() == 0:
 			case endless:
 				g.flooded = true
 				g.giveUp(fmt.Sprintf("it kept receiving new messages for %v", handlerPatience))

@@ -266,7 +266,8 @@ func (m *member) findTopics(ctx context.Context) error {
 		switch {
 		case err == nil:
 		case errors.Is(err, pocketmq.ErrNoRoute) && wrapped && full != c.topic:
-			return fmt.Errorf("rmqtest: group %s subscribes to topic %q, which does not exist: the official push consumer puts its namespace %s before every name, "+
+			return fmt.Errorf("rmqtest: group %s subscribes to topic %q, which does not exist: "+
+				"the official push consumer puts its namespace %s before every name, "+
 				"so unsubscribe from %q and subscribe to %q: %w",
 				m.set.group, full, m.set.namespace, c.topic, bare, err)
 		case errors.Is(err, pocketmq.ErrNoRoute):
@@ -393,7 +394,9 @@ type pushConsumer struct {
 	*member
 }
 
-func (p *pushConsumer) Subscribe(topic string, selector consumer.MessageSelector, handler func(context.Context, ...*primitive.MessageExt) (consumer.ConsumeResult, error)) error {
+func (p *pushConsumer) Subscribe(
+	topic string, selector consumer.MessageSelector, handler func(context.Context, ...*primitive.MessageExt) (consumer.ConsumeResult, error),
+) error {
 	return p.apply(call{subscription: true, topic: topic, do: func() error {
 		return p.PushConsumer.Subscribe(topic, selector, func(ctx context.Context, msgs ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 			if !p.enter() {

@@ -36,7 +36,8 @@ func Build(t *testing.T) (program string) {
 func Serve(t *testing.T, program string, flags ...string) (outer string, stop func()) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "address")
-	cmd := exec.Command(program, append([]string{"serve", "-listen", "127.0.0.1:0", "-advertise-file", file, "-min-free", "0", "-exit-with-stdin"}, flags...)...)
+	cmd := exec.Command(program,
+		append([]string{"serve", "-listen", "127.0.0.1:0", "-advertise-file", file, "-min-free", "0", "-exit-with-stdin"}, flags...)...)
 	cmd.Stderr = t.Output()
 	in, err := cmd.StdinPipe()
 	require.NoError(t, err)

@@ -121,13 +121,14 @@ func failureCases() []transportCase {
 		{"a failed message is redelivered after growing delays, then becomes a dead letter", func(t *transportTest) {
 			c := t.twoGroups()
 			var in inbox
-			co := t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, MaxReconsume: 2, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			handler := func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				in.put("c", msgs...)
 				if string(msgs[0].Body) == "bad" {
 					return fails
 				}
 				return nil
-			}})
+			}
+			co := t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, MaxReconsume: 2, Handler: handler})
 			p := t.producer(c, pocketmq.ProducerConfig{})
 			r, err := p.Send(t.Context(),
 				&pocketmq.Message{Topic: "T", Tag: "tag", Keys: []string{"k"}, Properties: map[string]string{"p": "v"}, Body: []byte("bad")})
@@ -159,7 +160,7 @@ func failureCases() []transportCase {
 		{"a handler can set the retry delay or skip the retries", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			var in inbox
-			t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			handler := func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				in.put("c", msgs...)
 				switch m := msgs[0]; {
 				case string(m.Body) == "dead":
@@ -168,7 +169,8 @@ func failureCases() []transportCase {
 					return pocketmq.RetryAfter(fails, 1)
 				}
 				return nil
-			}})
+			}
+			t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: handler})
 			p := t.producer(c, pocketmq.ProducerConfig{})
 			for _, body := range []string{"dead", "later"} {
 				_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte(body)})
@@ -227,7 +229,9 @@ func pollCases() []transportCase {
 			co = start()
 			poll(co, 10, 10)
 
-			for offset, want := range map[int64]pocketmq.PullStatus{0: pocketmq.PullFound, 20: pocketmq.PullNoNewMessage, 99: pocketmq.PullOffsetIllegal, -5: pocketmq.PullOffsetIllegal} {
+			for offset, want := range map[int64]pocketmq.PullStatus{
+				0: pocketmq.PullFound, 20: pocketmq.PullNoNewMessage, 99: pocketmq.PullOffsetIllegal, -5: pocketmq.PullOffsetIllegal,
+			} {
 				r, err := co.Pull(t.Context(), q, offset, 7)
 				t.ok(err, "pull")
 				t.equal(fmt.Sprintf("a pull at %d", offset), want, r.Status)

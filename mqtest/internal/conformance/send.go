@@ -51,9 +51,10 @@ func sendCases() []transportCase {
 			r, err = p.SendTo(t.Context(), queues[2], &pocketmq.Message{Topic: "T", Body: []byte("x")})
 			stored("SendTo", 1, r, err)
 			t.equal("the queue", queues[2], r.Queue)
-			r, err = p.SendSelect(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x")}, func(_ *pocketmq.Message, qs []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) {
+			selector := func(_ *pocketmq.Message, qs []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) {
 				return qs[1], nil
-			})
+			}
+			r, err = p.SendSelect(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x")}, selector)
 			stored("SendSelect", 1, r, err)
 			t.equal("the queue", queues[1], r.Queue)
 			for range 3 {

@@ -134,7 +134,10 @@ func (r *Run) Progress(c i18n.Catalog) Progress {
 	r.mu.Unlock()
 	for i := range steps {
 		s := &steps[i]
-		s.Title, s.Watch, s.Button, s.Result = s.Title.Translated(c), s.Watch.Translated(c), s.Button.Translated(c), s.Result.Translated(c)
+		s.Title = s.Title.Translated(c)
+		s.Watch = s.Watch.Translated(c)
+		s.Button = s.Button.Translated(c)
+		s.Result = s.Result.Translated(c)
 	}
 	p := Progress{Steps: steps, Counts: r.total().Counts}
 	for _, column := range r.Lesson.columns {

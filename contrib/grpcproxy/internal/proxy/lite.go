@@ -131,7 +131,9 @@ func (s *Session) SyncLite(ctx context.Context, q protocol.SyncLiteRequest) erro
 }
 
 // syncMasters repeats syncAll during an outage, until one master or all have the change.
-func (s *Session) syncMasters(ctx context.Context, set *liteSet, route *client.Route, q *protocol.SyncLiteRequest, needsAll bool) (reached []string, err error) {
+func (s *Session) syncMasters(
+	ctx context.Context, set *liteSet, route *client.Route, q *protocol.SyncLiteRequest, needsAll bool,
+) (reached []string, err error) {
 	for pause := client.FirstMasterPause; ; pause *= 2 {
 		var failed error
 		route = cmp.Or(s.client.Cached(q.Topic), route)
@@ -147,7 +149,9 @@ func (s *Session) syncMasters(ctx context.Context, set *liteSet, route *client.R
 }
 
 // syncAll sends a change to the masters that it has not reached. failed is an outage, and refused any other error.
-func (s *Session) syncAll(ctx context.Context, set *liteSet, route *client.Route, reached []string, q *protocol.SyncLiteRequest) (_ []string, failed, refused error) {
+func (s *Session) syncAll(
+	ctx context.Context, set *liteSet, route *client.Route, reached []string, q *protocol.SyncLiteRequest,
+) (_ []string, failed, refused error) {
 	var brokers []string
 	if q.Start != "" { // the route lacks a broker group that is down
 		brokers, _ = s.client.AbsentBrokers(ctx, q.Topic) // with an error, none is known to be

@@ -124,7 +124,8 @@ func (p *Proxy) enter(id Identity, caller *access.Caller, account acl.Credential
 	if s = p.sessions[key]; s == nil {
 		if len(p.sessions) >= maxSessions {
 			if evicted = p.evictLocked(); evicted == nil {
-				return nil, nil, busy("%d clients have a stream, a running call or unacknowledged messages (the limit); close some, or add an endpoint", maxSessions)
+				return nil, nil, busy("%d clients have a stream, a running call or unacknowledged messages (the limit); close some, or add an endpoint",
+					maxSessions)
 			}
 		}
 		if account.IsZero() { // a trusted address, a runtime account, or no access control
@@ -145,7 +146,8 @@ func (p *Proxy) enter(id Identity, caller *access.Caller, account acl.Credential
 func (p *Proxy) evictLocked() (oldest *Session) {
 	var at sessionKey
 	for key, s := range p.sessions {
-		if s.calls == 0 && (oldest == nil || s.lastUse.Before(oldest.lastUse)) && !s.hasStream() && s.leases.count() == 0 {
+		older := oldest == nil || s.lastUse.Before(oldest.lastUse)
+		if s.calls == 0 && older && !s.hasStream() && s.leases.count() == 0 {
 			at, oldest = key, s
 		}
 	}

@@ -135,7 +135,10 @@ func (s *shopping) send(i int) error {
 	s.next[res.Queue] = res.QueueOffset + 1
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e.queue, e.offset, e.queues, e.sent = queueName(res.Queue), res.QueueOffset, len(queues), s.clock.Now()
+	e.queue = queueName(res.Queue)
+	e.offset = res.QueueOffset
+	e.queues = len(queues)
+	e.sent = s.clock.Now()
 	return nil
 }
 

@@ -91,7 +91,8 @@ func (c *call) open() error {
 	if err != nil {
 		return err
 	}
-	st := &stream{telemetry, make(chan *pb.TelemetryCommand, 64), make(chan *pb.RecoverOrphanedTransactionCommand, 64), make(chan string, 64), make(chan error, 1)}
+	st := &stream{telemetry, make(chan *pb.TelemetryCommand, 64), make(chan *pb.RecoverOrphanedTransactionCommand, 64),
+		make(chan string, 64), make(chan error, 1)}
 	c.stream = st
 	c.readers.Go(func() {
 		for {

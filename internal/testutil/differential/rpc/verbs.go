@@ -32,7 +32,9 @@ var verbs = map[string]struct {
 }
 
 // unary makes a call. Its outcome is the status code, and after it the result of details, if that is not nil.
-func unary[Q any, R interface{ GetStatus() *pb.Status }](c *call, method func(context.Context, Q, ...grpc.CallOption) (R, error), q Q, details func(R) string) string {
+func unary[Q any, R interface{ GetStatus() *pb.Status }](
+	c *call, method func(context.Context, Q, ...grpc.CallOption) (R, error), q Q, details func(R) string,
+) string {
 	ctx, cancel := c.within(0)
 	defer cancel()
 	switch resp, err := method(ctx, q); {
@@ -215,7 +217,8 @@ func (c *call) drain() string {
 		ack := &pb.AckMessageRequest{Group: q.Group, Topic: q.MessageQueue.Topic}
 		for _, m := range messages {
 			id := m.SystemProperties.MessageId
-			ack.Entries = append(ack.Entries, &pb.AckMessageEntry{MessageId: id, ReceiptHandle: m.SystemProperties.GetReceiptHandle(), LiteTopic: c.liteTopicOf(id)})
+			ack.Entries = append(ack.Entries,
+				&pb.AckMessageEntry{MessageId: id, ReceiptHandle: m.SystemProperties.GetReceiptHandle(), LiteTopic: c.liteTopicOf(id)})
 		}
 		all, status = append(all, messages...), unary(c, c.stub.AckMessage, ack, nil)
 		if status != "OK" {
@@ -259,7 +262,8 @@ func (c *call) change() string {
 func (c *call) forward() string {
 	id, _, handle := c.subject(&c.parts[0])
 	return unary(c, c.stub.ForwardMessageToDeadLetterQueue, edited(c, &pb.ForwardMessageToDeadLetterQueueRequest{
-		Group: c.resource("G"), Topic: c.resource("T"), MessageId: id, ReceiptHandle: handle, DeliveryAttempt: 17, MaxDeliveryAttempts: 17, LiteTopic: c.liteTopicOf(id),
+		Group: c.resource("G"), Topic: c.resource("T"), MessageId: id, ReceiptHandle: handle,
+		DeliveryAttempt: 17, MaxDeliveryAttempts: 17, LiteTopic: c.liteTopicOf(id),
 	}), nil)
 }
 

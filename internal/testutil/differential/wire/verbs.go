@@ -33,7 +33,8 @@ const (
 	lockJSON         = "consumerGroup=$G clientId=$client onlyThisBroker=false mqSet=[@]"
 	topicJSON        = "topicName=$U readQueueNums=2 writeQueueNums=2 perm=6 topicFilterType=SINGLE_TAG topicSysFlag=0 order=false attributes={}"
 	groupJSON        = "groupName=$G consumeEnable=true consumeFromMinEnable=true consumeBroadcastEnable=true consumeMessageOrderly=false " +
-		"retryQueueNums=1 retryMaxTimes=16 -groupRetryPolicy brokerId=0 whichBrokerWhenConsumeSlowly=1 notifyConsumerIdsChangedEnable=true groupSysFlag=0 consumeTimeoutMinute=15 attributes={}"
+		"retryQueueNums=1 retryMaxTimes=16 -groupRetryPolicy brokerId=0 whichBrokerWhenConsumeSlowly=1 " +
+		"notifyConsumerIdsChangedEnable=true groupSysFlag=0 consumeTimeoutMinute=15 attributes={}"
 )
 
 // shortNames are the names of the header fields in the second version of a send.
