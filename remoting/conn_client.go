@@ -216,7 +216,7 @@ func (c *client) complete(f *Frame) {
 	f.putIfAny(f.brokerField(), c.broker)
 	binary := f.fitsBinary() // every server reads it, and it is half the work of JSON
 	if !c.credentials.IsZero() {
-		if !c.link.heard.Load() { // any of these requests may be the first to arrive
+		if !c.link.gotFrame.Load() { // any of these requests may be the first to arrive
 			f.Ext = append(f.Ext, c.greeting...)
 		}
 		f.sign(c.credentials)
@@ -291,7 +291,7 @@ func (c *client) whyEnded() string {
 
 // hint suggests a cause when a server closes the connection early without sending anything.
 func (c *client) hint(after time.Duration, cause error) string {
-	if c.link.heard.Load() || after >= time.Second || !errors.Is(cause, io.EOF) && !isReset(cause) {
+	if c.link.gotFrame.Load() || after >= time.Second || !errors.Is(cause, io.EOF) && !isReset(cause) {
 		return ""
 	}
 	if _, secured := c.link.stream.(*tls.Conn); secured {

@@ -45,27 +45,27 @@ var errLinkEnded = errors.New("connection closed")
 // One goroutine reads (see readRight), and one writes what senders do not write directly. end stops
 // them, and wait joins them.
 type link struct {
-	conn    net.Conn
-	stream  net.Conn        // conn, or TLS over it; fixed before the first frame
-	faults  *linkfault.Conn // conn, if a Transport accepted it; else nil
-	idle    time.Duration
-	leaving atomic.Bool  // last is set
-	deaf    atomic.Bool  // the peer no longer reads, so nothing is written; set under mu
-	active  atomic.Int64 // when the last whole frame crossed, in ns since begun
-	begun   time.Time
-	heard   atomic.Bool // a complete frame has arrived
-	coming  atomic.Bool // part of a large frame has arrived
+	conn         net.Conn
+	stream       net.Conn        // conn, or TLS over it; fixed before the first frame
+	faults       *linkfault.Conn // conn, if a Transport accepted it; else nil
+	idle         time.Duration
+	closing      atomic.Bool  // closeAfterWrite is set
+	writeFailed  atomic.Bool  // the peer no longer reads, so nothing is written; set under mu
+	active       atomic.Int64 // when the last whole frame crossed, in ns since begun
+	begun        time.Time
+	gotFrame     atomic.Bool // a complete frame has arrived
+	inLargeFrame atomic.Bool // part of a large frame has arrived
 
 	// Owned by the holder of the right to read.
-	right       readRight
-	in          *bufio.Reader
-	hurried     bool          // a read timeout counts even if the link was not idle for long
-	large       *lease        // of the large frame that is being read
-	deferred    int           // deferred frames, which are written before the next read
-	loneCall    bool          // no other call was pending when the last response arrived
-	respondedAt time.Duration // when that response arrived, since begun
-	inTurn      int           // frames since the reader last yielded
-	loneStreak  int           // consecutive responses that arrived promptly with no other call pending
+	right          readRight
+	in             *bufio.Reader
+	strictDeadline bool          // a read timeout counts even if the link was not idle for long
+	large          *lease        // of the large frame that is being read
+	deferred       int           // deferred frames, which are written before the next read
+	loneCall       bool          // no other call was pending when the last response arrived
+	respondedAt    time.Duration // when that response arrived, since begun
+	inTurn         int           // frames since the reader last yielded
+	loneStreak     int           // consecutive responses that arrived promptly with no other call pending
 
 	ctx    context.Context // ended by end
 	cancel context.CancelFunc
@@ -78,25 +78,25 @@ type link struct {
 	reads   chan struct{} // one slot per request that builds a large response; only on a server
 	direct  nonblocking   // nil: only the writing goroutine writes
 
-	mu          sync.Mutex // guards what follows; never held during a read or a write
-	over        bool
-	cause       error         // why the link closed; nil if it was closed locally
-	ended       time.Duration // when, since begun
-	last        bool          // the link ends once out is written
-	closeBy     time.Time     // deadline for that; set with last
-	out         []byte        // frames that wait to be written
-	added       int           // number of frames in out
-	single      int           // writes in a row that had one frame each
-	spare       []byte        // for the next out
-	writing     int           // bytes that are being written
-	since       time.Time     // when that began
-	room        chan struct{} // closed and replaced when out is taken; nil without waiters
-	blocked     int           // bytes that wait for room
-	charged     int           // the part of these bytes that backlog counts
-	opaque      int32         // of our last request
-	greeting    Fields        // goes out with the first request; nil afterwards
-	waiting     map[int32]chan *Frame
-	outstanding int // requests without a response yet, including abandoned ones
+	mu              sync.Mutex // guards what follows; never held during a read or a write
+	closed          bool
+	cause           error         // why the link closed; nil if it was closed locally
+	ended           time.Duration // when, since begun
+	closeAfterWrite bool          // the link ends once out is written
+	closeBy         time.Time     // deadline for that; set with last
+	out             []byte        // frames that wait to be written
+	added           int           // number of frames in out
+	single          int           // writes in a row that had one frame each
+	spare           []byte        // for the next out
+	writing         int           // bytes that are being written
+	since           time.Time     // when that began
+	room            chan struct{} // closed and replaced when out is taken; nil without waiters
+	blocked         int           // bytes that wait for room
+	charged         int           // the part of these bytes that backlog counts
+	opaque          int32         // of our last request
+	greeting        Fields        // goes out with the first request; nil afterwards
+	waiting         map[int32]chan *Frame
+	outstanding     int // requests without a response yet, including abandoned ones
 
 	frames     framePool
 	replyChans sync.Pool // of chan *Frame: empty and unused
@@ -141,16 +141,16 @@ func (l *link) wait() { l.loops.Wait() }
 // through ctx.
 func (l *link) end(cause error) {
 	l.mu.Lock()
-	over := l.over
-	if !over {
-		l.over = true
+	wasClosed := l.closed
+	if !wasClosed {
+		l.closed = true
 		l.cause = cause
 		l.ended = time.Since(l.begun)
 		l.out = nil
 		l.countLocked()
 	}
 	l.mu.Unlock()
-	if over {
+	if wasClosed {
 		return
 	}
 	l.cancel()
@@ -171,9 +171,9 @@ func (l *link) why() (after time.Duration, cause error) {
 
 // finish is like end, but first writes the queued frames, as far as the limit allows.
 func (l *link) finish(limit time.Duration) {
-	l.leaving.Store(true)
+	l.closing.Store(true)
 	l.mu.Lock()
-	l.last = true
+	l.closeAfterWrite = true
 	l.closeBy = time.Now().Add(limit)
 	err := l.conn.SetDeadline(l.closeBy) // under mu, as in write and rearm, which either run earlier or see it
 	l.mu.Unlock()
@@ -184,7 +184,7 @@ func (l *link) finish(limit time.Duration) {
 }
 
 // alive reports whether something can be written.
-func (l *link) alive() bool { return l.ctx.Err() == nil && !l.deaf.Load() }
+func (l *link) alive() bool { return l.ctx.Err() == nil && !l.writeFailed.Load() }
 
 // peerGone reports whether the peer will read no further response. It checks both contexts,
 // because a goroutine that ctx wakes may run before the cancellation reaches reader.
@@ -207,7 +207,7 @@ func (l *link) rested() time.Duration {
 
 // busy reports whether a response is awaited, a frame is queued, or a large frame is arriving.
 func (l *link) busy() bool {
-	if l.coming.Load() {
+	if l.inLargeFrame.Load() {
 		return true
 	}
 	l.mu.Lock()
@@ -226,12 +226,12 @@ func (l *link) use(stream net.Conn) {
 
 // within runs f with a deadline of limit on reads and writes.
 func (l *link) within(limit time.Duration, f func() error) error {
-	l.hurried = true
+	l.strictDeadline = true
 	err := l.conn.SetDeadline(time.Now().Add(limit))
 	if err == nil {
 		err = f()
 	}
-	l.hurried = false
+	l.strictDeadline = false
 	if err == nil {
 		err = l.conn.SetWriteDeadline(time.Time{})
 	}

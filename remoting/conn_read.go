@@ -100,8 +100,8 @@ func (l *link) read(f *Frame, err error) {
 // noteFrame records that a complete frame has arrived.
 func (l *link) noteFrame() {
 	l.touch()
-	if !l.heard.Load() {
-		l.heard.Store(true)
+	if !l.gotFrame.Load() {
+		l.gotFrame.Store(true)
 	}
 }
 
@@ -114,7 +114,7 @@ const responsePiece = 5 * piece
 // next reads a frame. It reads only the first piece of a large one until charge allows the rest.
 func (l *link) next(charge func(int) (*lease, error)) (f *Frame, taken *lease, err error) {
 	first := firstPiece
-	if l.heard.Load() {
+	if l.gotFrame.Load() {
 		first = piece
 		if l.backlog == nil {
 			first = responsePiece
@@ -146,7 +146,7 @@ func (l *link) next(charge func(int) (*lease, error)) (f *Frame, taken *lease, e
 	if _, err := l.in.Discard(4); err != nil {
 		return nil, nil, err
 	}
-	l.coming.Store(true)
+	l.inLargeFrame.Store(true)
 	b, err := readPieces(l.in, n, first, grow, func() (err error) {
 		if charge == nil {
 			return nil
@@ -162,7 +162,7 @@ func (l *link) next(charge func(int) (*lease, error)) (f *Frame, taken *lease, e
 	})
 	l.large = nil
 	l.touch() // the link may have been idle for long
-	l.coming.Store(false)
+	l.inLargeFrame.Store(false)
 	if err == nil {
 		f = l.frames.get()
 		f.buffer = buffer
@@ -263,7 +263,7 @@ func (r idleReader) Read(b []byte) (int, error) {
 		if r.l.right.recalled() {
 			return 0, errYieldRead
 		}
-		if r.l.hurried || !r.l.rearm() {
+		if r.l.strictDeadline || !r.l.rearm() {
 			return 0, err
 		}
 	}

@@ -29,7 +29,7 @@ func (l *link) add(ctx context.Context, f *Frame, later bool, made *reservation)
 // roomLocked unlocks and waits until there is room for a frame or writing has stopped. Meanwhile
 // the caller's size bytes count as backlog, and made is released.
 func (l *link) roomLocked(ctx context.Context, size int, made *reservation) error {
-	for !l.over && !l.last && !l.deaf.Load() && len(l.out) > maxPending {
+	for !l.closed && !l.closeAfterWrite && !l.writeFailed.Load() && len(l.out) > maxPending {
 		if l.room == nil {
 			l.room = make(chan struct{})
 		}
@@ -88,7 +88,7 @@ func (l *link) addLocked(f *Frame, size int, later bool) (err error) {
 		}
 	}
 	switch {
-	case l.over || l.last || l.deaf.Load():
+	case l.closed || l.closeAfterWrite || l.writeFailed.Load():
 		err = errLinkEnded
 	case l.faults.LosesOutgoing() && (f.Response() || f.Code != int32(codeOurs)): // codeOurs is never repeated
 		l.mu.Unlock()
@@ -144,7 +144,7 @@ func (l *link) countLocked() bool {
 		return false
 	}
 	waits := 0
-	if !l.over {
+	if !l.closed {
 		waits = max(0, len(l.out)+l.writing+l.blocked-freeBacklog)
 	}
 	more := waits - l.charged
@@ -177,7 +177,7 @@ func (l *link) takeLocked() []byte {
 // more work remains.
 func (l *link) wroteLocked(b []byte, n int) (more bool) {
 	l.writing = 0
-	if rest := b[n:]; len(rest) > 0 && !l.over && !l.deaf.Load() {
+	if rest := b[n:]; len(rest) > 0 && !l.closed && !l.writeFailed.Load() {
 		l.out = append(rest, l.out...)
 		l.added++
 	} else if cap(b) <= maxSpare {
@@ -186,7 +186,7 @@ func (l *link) wroteLocked(b []byte, n int) (more bool) {
 		l.largeBuffers.Put(new(b[:0]))
 	}
 	l.countLocked()
-	return len(l.out) > 0 || l.last
+	return len(l.out) > 0 || l.closeAfterWrite
 }
 
 // write writes the queued frames in batches until the link closes.
@@ -200,11 +200,11 @@ func (l *link) write() error {
 		for more := true; more; {
 			runtime.Gosched() // concurrent calls add their frames and share one write
 			l.mu.Lock()
-			if l.writing > 0 || len(l.out) == 0 && !l.last { // the current writer wakes this goroutine again
+			if l.writing > 0 || len(l.out) == 0 && !l.closeAfterWrite { // the current writer wakes this goroutine again
 				l.mu.Unlock()
 				break
 			}
-			b, last := l.takeLocked(), l.last
+			b, last := l.takeLocked(), l.closeAfterWrite
 			var err error
 			if len(b) > 0 && !last {
 				err = l.conn.SetWriteDeadline(l.since.Add(l.idle))
@@ -258,11 +258,11 @@ func (l *link) stopWriting(cause error) bool {
 		if l.closeBy.IsZero() {
 			l.closeBy = time.Now().Add(readOnlyLimit)
 		}
-		if l.over || l.conn.SetReadDeadline(l.closeBy) != nil {
+		if l.closed || l.conn.SetReadDeadline(l.closeBy) != nil {
 			return false
 		}
 	}
-	l.deaf.Store(true)
+	l.writeFailed.Store(true)
 	l.out = nil
 	if l.room != nil {
 		close(l.room)
@@ -321,7 +321,7 @@ func (l *link) flush() {
 		l.mu.Unlock()
 		return
 	}
-	if l.direct == nil || l.last {
+	if l.direct == nil || l.closeAfterWrite {
 		l.mu.Unlock()
 		l.awake()
 		return

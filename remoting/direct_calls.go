@@ -67,7 +67,7 @@ func (s *session) serveDirect(ctx context.Context, cmd codec, f *Frame) (respons
 		<-s.calls.slots
 	}()
 	s.direct.mu.Lock()
-	if served = !s.direct.ended && s.link.alive() && !s.link.leaving.Load(); served {
+	if served = !s.direct.ended && s.link.alive() && !s.link.closing.Load(); served {
 		s.calls.done.Add(1)
 	}
 	s.direct.mu.Unlock()

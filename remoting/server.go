@@ -226,7 +226,7 @@ func (l *listener) evict() bool {
 	for s := range l.sessions {
 		switch {
 		case s.evicted:
-		case !s.link.heard.Load():
+		case !s.link.gotFrame.Load():
 			if silent == nil || s.link.begun.Before(silent.link.begun) {
 				silent = s
 			}

@@ -97,7 +97,7 @@ func (g *grpcListener) handOver(s *session) error {
 	s.grpc = listen.NewActivity()
 	select {
 	case g.conns <- &handedOver{begun{l.conn, bytes.NewReader(ahead)}, s}:
-		l.heard.Store(true)
+		l.gotFrame.Store(true)
 		<-l.ctx.Done()
 	case <-time.After(handshakeLimit):
 	case <-g.closed:

@@ -38,7 +38,7 @@ type session struct {
 	misdirected bool             // the first request was for a server that is not here; owned by the reader goroutine
 	evicted     bool             // guarded by l.mu
 	bound       atomic.Bool      // a pinsConn command has arrived
-	grpc        *listen.Activity // of a gRPC connection; set before link.heard
+	grpc        *listen.Activity // of a gRPC connection; set before link.gotFrame
 	at          site
 	serial      *serialQueue
 	calls       *calls
@@ -99,7 +99,7 @@ func (s *session) charge(size int) (*lease, error) {
 // request serves or schedules a request. It reports false if another goroutine has
 // taken over reading.
 func (s *session) request(f *Frame, taken *lease) bool {
-	if s.link.leaving.Load() || s.refuseMisdirected(f) { // a closing link cannot send a response
+	if s.link.closing.Load() || s.refuseMisdirected(f) { // a closing link cannot send a response
 		taken.release()
 		return true
 	}
@@ -146,29 +146,7 @@ func (s *session) request(f *Frame, taken *lease) bool {
 	// state. The official Go client marks nothing as one-way, does not wait for the
 	// response to a commit, and closes the connection right after its last ones.
 	if f.Oneway() || cmd.has(ordered) {
-		var own *cancellable
-		ctx := s.ctx
-		if !f.Oneway() {
-			until := f.until()
-			if until.IsZero() {
-				until = time.Now().Add(orderedLimit)
-			}
-			own = s.serving.begin(s.ctx, f.Opaque, until)
-			ctx = &own.Context
-		}
-		if !s.serial.add(s.ctx, f.size(), func() {
-			defer taken.release()
-			reply := cmd.serve(ctx, s.srv, s.at, f) // even if ctx has ended
-			if own != nil {
-				s.serving.end(own)
-			}
-			s.link.frames.put(f)
-			if reply != nil {
-				s.calls.respond(reply, false, nil)
-			}
-		}) {
-			taken.release()
-		}
+		s.serveInOrder(cmd, f, taken)
 		return true
 	}
 	ctx := s.calls.ctx
@@ -189,6 +167,34 @@ func (s *session) request(f *Frame, taken *lease) bool {
 	}
 	s.calls.run(t)
 	return true
+}
+
+// serveInOrder queues a request after the earlier one-way and ordered requests of the connection.
+func (s *session) serveInOrder(cmd codec, f *Frame, taken *lease) {
+	var own *cancellable
+	ctx := s.ctx
+	if !f.Oneway() {
+		until := f.until()
+		if until.IsZero() {
+			until = time.Now().Add(orderedLimit)
+		}
+		own = s.serving.begin(s.ctx, f.Opaque, until)
+		ctx = &own.Context
+	}
+	queued := s.serial.add(s.ctx, f.size(), func() {
+		defer taken.release()
+		reply := cmd.serve(ctx, s.srv, s.at, f) // even if ctx has ended
+		if own != nil {
+			s.serving.end(own)
+		}
+		s.link.frames.put(f)
+		if reply != nil {
+			s.calls.respond(reply, false, nil)
+		}
+	})
+	if !queued {
+		taken.release()
+	}
 }
 
 func isDeferrable(cmd codec, f *Frame) bool {
@@ -287,7 +293,7 @@ func (s *session) hold(cmd codec, f *Frame) {
 // drain closes the session once the responses to all requests read so far, except pulls, are
 // written, or when ctx ends.
 func (s *session) drain(ctx context.Context) {
-	if !s.link.heard.Load() {
+	if !s.link.gotFrame.Load() {
 		s.link.end(nil)
 	}
 	taken := 0

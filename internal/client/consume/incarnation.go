@@ -17,8 +17,8 @@ func (pl *puller) learnIncarnation(ctx context.Context, h *heldQueue, offset int
 		return true
 	}
 	replaced := h.incarnation != "" && h.incarnation != resp.Incarnation
-	restart := replaced && resp.Code == protocol.PullOffsetMoved && !h.unchecked
-	h.incarnation, h.unchecked = strings.Clone(resp.Incarnation), false // it must not retain the response
+	restart := replaced && resp.Code == protocol.PullOffsetMoved && !h.offsetFromSeek
+	h.incarnation, h.offsetFromSeek = strings.Clone(resp.Incarnation), false // it must not retain the response
 	if replaced {
 		h.committed, h.start = -1, resp.MinOffset
 		if p := &h.poll; pl.cfg.ManualCommit && p.due >= 0 && p.due != p.position {

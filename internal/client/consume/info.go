@@ -96,7 +96,7 @@ func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 		})
 	}
 	for q, h := range r.table.draining {
-		if h.wanted { // assigned again, and taken when its last handler returns
+		if h.reassigned { // assigned again, and taken when its last handler returns
 			info.Queues = append(info.Queues, protocol.ProcessQueueInfo{
 				Topic: q.Topic, BrokerName: q.BrokerName, QueueID: q.QueueID, CommitOffset: h.commitLocked(), Dropped: true,
 			})

@@ -283,8 +283,8 @@ func (ql *queueLocks) granted(h *heldQueue, l queueLock, committed int64) {
 		ql.table.cached -= h.pq.pass(committed)
 		h.committed = committed
 	}
-	if h.refused {
-		h.refused = false
+	if h.lockRefused {
+		h.lockRefused = false
 		ql.log.Info("queue locked again, resuming", "queue", h.queue)
 	}
 	h.lock = l
@@ -298,8 +298,8 @@ func (ql *queueLocks) granted(h *heldQueue, l queueLock, committed int64) {
 // refused removes the lock of h. No handler starts until it has one again.
 func (ql *queueLocks) refused(h *heldQueue) {
 	ql.table.mu.Lock()
-	first := !h.refused
-	h.refused = true
+	first := !h.lockRefused
+	h.lockRefused = true
 	h.lock = queueLock{}
 	ql.table.mu.Unlock()
 	if first {

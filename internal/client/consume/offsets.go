@@ -350,7 +350,7 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 		}
 	}
 	cm.table.mu.Lock()
-	h.accepted = h.accepted || sends
+	h.commitAccepted = h.commitAccepted || sends
 	h.noTopic, h.noTopicLogged = false, false
 	if q.Incarnation == "" || q.Incarnation == h.incarnation {
 		h.committed = q.Offset

@@ -208,11 +208,39 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 	}
 
 	pp.cfg.codec.SetCluster(h.queue.BrokerName, resp.Cluster)
-	from, units := h.queue, 0
-	msgs := make([]Popped, 0, len(resp.Records))
-	var finished []protocol.Ack
-	var foreign []Popped
-	var later []Popped                                 // of an ordered queue: an undecodable message that is not first, and all after it
+	sorted := pp.sortPopped(ctx, h, resp, f)
+	msgs := pp.adopt(h, sorted.msgs)
+	if len(sorted.later) > 0 {
+		pp.handBack(ctx, h, sorted.later)
+	}
+	for _, p := range sorted.foreign { // after a failure it returns when its invisible time ends
+		delay := pp.retryDelay(h, verdict{level: foreignLevel}, 0)
+		_, _ = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p), Invisible: delay, Suspend: true})
+	}
+	if _, err := pp.acknowledge(ctx, sorted.finished, ackAtOnce); err != nil {
+		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
+	}
+	pp.stats.countPull(h.queue.Topic, len(msgs), time.Since(began))
+	pp.table.mu.Lock()
+	pp.stats.counters.Received += int64(len(msgs))
+	pp.table.mu.Unlock()
+	return msgs, sorted.units > most, nil
+}
+
+// sortedPop has the messages of a pop, by what happens to them next.
+type sortedPop struct {
+	msgs     []Popped       // for the handler
+	finished []protocol.Ack // filtered out or set aside
+	foreign  []Popped       // see subscriptions.foreign
+	later    []Popped       // of an ordered queue: an undecodable message that is not first, and all after it
+	units    int            // records, or lite topics
+}
+
+// sortPopped decodes a response, and sets undecodable messages aside.
+func (pp *popper) sortPopped(ctx context.Context, h *heldQueue, resp *protocol.PopMessageResponse, f Filter) sortedPop {
+	isLite, ordered := pp.cfg.popMode(h.queue.Topic) == popLite, pp.cfg.popsInOrder(h.queue.Topic)
+	sorted := sortedPop{msgs: make([]Popped, 0, len(resp.Records))}
+	from := h.queue
 	decoded := make([]*message.Ext, len(resp.Records)) // nil from the first error on, which decodePopped meets again
 	if !isLite {                                       // their records are of different queues
 		_, _ = pp.cfg.codec.AppendExts(decoded[:0], resp.Records, from.BrokerName, from.Topic)
@@ -221,7 +249,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 		previous := from
 		from = pp.poppedQueue(h.queue, record)
 		if !isLite || from != previous {
-			units++
+			sorted.units++
 		}
 		p, undecodable, err := pp.decoder.decodePopped(from, resp, record, decoded[i])
 		items := []Popped{p}
@@ -236,39 +264,24 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 		case err != nil: // without a receipt it returns after its invisible time
 			pp.log.Error("a popped message cannot be read", "queue", h.queue, "error", err, risk.Lost())
 		case pp.subs.foreign(h.queue, p.Msg.Topic):
-			foreign = append(foreign, items...)
-		case slices.ContainsFunc(later, p.sameQueue), undecodable != nil && ordered && slices.ContainsFunc(msgs, p.sameQueue):
-			later = append(later, items...)
+			sorted.foreign = append(sorted.foreign, items...)
+		case slices.ContainsFunc(sorted.later, p.sameQueue), undecodable != nil && ordered && slices.ContainsFunc(sorted.msgs, p.sameQueue):
+			sorted.later = append(sorted.later, items...)
 		case undecodable != nil:
 			if pp.redelivery.setAside(ctx, p.queue(), p.taken(), undecodable) == nil {
-				finished = append(finished, pp.ackOf(p))
+				sorted.finished = append(sorted.finished, pp.ackOf(p))
 			}
 		default:
 			for _, item := range items {
 				if f.Tags.All() || passes(f.Tags, h.queue.Topic, item.record) {
-					msgs = append(msgs, item)
+					sorted.msgs = append(sorted.msgs, item)
 				} else {
-					finished = append(finished, pp.ackOf(item))
+					sorted.finished = append(sorted.finished, pp.ackOf(item))
 				}
 			}
 		}
 	}
-	msgs = pp.adopt(h, msgs)
-	if len(later) > 0 {
-		pp.handBack(ctx, h, later)
-	}
-	for _, p := range foreign { // after a failure it returns when its invisible time ends
-		delay := pp.retryDelay(h, verdict{level: foreignLevel}, 0)
-		_, _ = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p), Invisible: delay, Suspend: true})
-	}
-	if _, err := pp.acknowledge(ctx, finished, ackAtOnce); err != nil {
-		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
-	}
-	pp.stats.countPull(h.queue.Topic, len(msgs), time.Since(began))
-	pp.table.mu.Lock()
-	pp.stats.counters.Received += int64(len(msgs))
-	pp.table.mu.Unlock()
-	return msgs, units > most, nil
+	return sorted
 }
 
 // ended records the result of a pop, and wakes the loop of h unless the broker has more messages.

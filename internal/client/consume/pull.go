@@ -128,12 +128,72 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		return pl.unlessReplaced(h, addr, id, pl.failed(ctx, h, fmt.Errorf("%s at %s: %w", broker, addr, err)))
 	}
 
+	req, begun := pl.beginPull(h, addr, id, suspend, cancel)
+	if h.from == protocol.MasterID && id != protocol.MasterID {
+		pl.tasks.spawn(func() { pl.lookForMaster(callCtx, broker) })
+	}
+	resp, err := protocol.Call(callCtx, conn, req)
+	stale := pl.ended(h, req.Commit, req.CommitOffset, err)
+	if ctx.Err() != nil || stale {
+		return 0
+	}
+	if err != nil {
+		pl.flow.unreserve(h) // what follows may take long
+		h.from = protocol.MasterID
+		if id == protocol.MasterID && errors.Is(err, protocol.ErrNotMaster) {
+			return pl.pullElsewhere(ctx, h, addr, err)
+		}
+		if IsCorrupt(err) {
+			return pl.pullCorrupt(ctx, h, req.Offset, req.Epoch, err)
+		}
+		wait := pl.refused(ctx, h, addr, conn, err)
+		if client.IsServerError(err) {
+			return wait
+		}
+		return pl.unlessReplaced(h, addr, id, wait)
+	}
+	h.from, h.corruptSince = resp.SuggestBrokerID, time.Time{}
+	if h.pullFailing {
+		h.pullFailing = false
+		pl.log.Info("pulls work again", "queue", h.queue)
+	}
+	if resp.Incarnation != "" && pl.learnIncarnation(ctx, h, req.Offset, resp) {
+		return 0
+	}
+	if due, err := pl.inheritedWait(callCtx, h, conn, resp); err != nil {
+		h.from = protocol.MasterID
+		return pl.failed(ctx, h, err)
+	} else if !due.IsZero() {
+		pl.redelivery.resumeWait(h, due)
+	}
+	wait := pl.pulled(ctx, h, resp, req.Offset, time.Since(begun))
+	if resp.Incarnation != "" && resp.Incarnation != req.Incarnation && resp.Code == protocol.PullNotFound {
+		return 0 // the broker has responded at once to report it
+	}
+	if _, next, _ := pl.cfg.client.MemberAddr(broker, h.from); resp.Code == protocol.PullRetryImmediately && next != id {
+		return 0 // the slave lacks the message and suggests another replica
+	}
+	if time.Since(begun) >= minHeld {
+		h.unheld = 0
+	}
+	atQueueEnd := req.Offset > 0 && req.Offset == resp.MaxOffset
+	if resp.Code == protocol.PullRetryImmediately && id == protocol.MasterID && atQueueEnd && h.unheld < maxUnheld {
+		h.unheld++
+		return 0 // PocketMQ's master has ended the long poll to get a commit
+	}
+	return wait
+}
+
+// beginPull marks a pull from the replica id at addr as in flight, and returns its request and start time.
+func (pl *puller) beginPull(
+	h *heldQueue, addr string, id int64, suspend time.Duration, cancel context.CancelFunc,
+) (*protocol.PullMessageRequest, time.Time) {
 	pl.table.mu.Lock()
 	offset := h.pq.end
 	commit := h.commitLocked()
 	epoch := h.pq.epoch
 	incarnation := h.incarnation
-	if incarnation == "" || h.unchecked {
+	if incarnation == "" || h.offsetFromSeek {
 		incarnation = protocol.AskIncarnation
 	}
 	begun := time.Now()
@@ -154,21 +214,18 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		h.pullSeeks, h.cancelPull = h.seeks, cancel
 	}
 	pl.table.mu.Unlock()
-	if h.from == protocol.MasterID && id != protocol.MasterID {
-		pl.tasks.spawn(func() { pl.lookForMaster(callCtx, broker) })
-	}
-	carries := commit > 0 && id == protocol.MasterID && owned && pl.commits.local == nil && !h.poll.on // a slave takes no commits
+	carriesCommit := commit > 0 && id == protocol.MasterID && owned && pl.commits.local == nil && !h.poll.on // a slave takes no commits
 	expression := ""
 	if h.poll.on { // the group may have no member that registered a filter
 		expression = h.filter.expression()
 	}
-	resp, err := protocol.Call(callCtx, conn, &protocol.PullMessageRequest{
+	return &protocol.PullMessageRequest{
 		Group:          pl.cfg.Group,
 		Topic:          h.queue.Topic,
 		QueueID:        h.queue.QueueID,
 		Offset:         offset,
 		MaxMessages:    size,
-		Commit:         carries,
+		Commit:         carriesCommit,
 		CommitOffset:   commit,
 		Suspend:        suspend,
 		HasExpression:  h.poll.on,
@@ -179,55 +236,7 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		Incarnation:    incarnation,
 		OmitOrigin:     true,
 		Resume:         h.poll.on && !sought && pl.subs.member() && pl.cfg.Model == protocol.Clustering,
-	})
-	stale := pl.ended(h, carries, commit, err)
-	if ctx.Err() != nil || stale {
-		return 0
-	}
-	if err != nil {
-		pl.flow.unreserve(h) // what follows may take long
-		h.from = protocol.MasterID
-		if id == protocol.MasterID && errors.Is(err, protocol.ErrNotMaster) {
-			return pl.pullElsewhere(ctx, h, addr, err)
-		}
-		if IsCorrupt(err) {
-			return pl.pullCorrupt(ctx, h, offset, cmp.Or(epoch, protocol.AskEpoch), err)
-		}
-		wait := pl.refused(ctx, h, addr, conn, err)
-		if client.IsServerError(err) {
-			return wait
-		}
-		return pl.unlessReplaced(h, addr, id, wait)
-	}
-	h.from, h.corruptSince = resp.SuggestBrokerID, time.Time{}
-	if h.failing {
-		h.failing = false
-		pl.log.Info("pulls work again", "queue", h.queue)
-	}
-	if resp.Incarnation != "" && pl.learnIncarnation(ctx, h, offset, resp) {
-		return 0
-	}
-	if due, err := pl.inheritedWait(callCtx, h, conn, resp); err != nil {
-		h.from = protocol.MasterID
-		return pl.failed(ctx, h, err)
-	} else if !due.IsZero() {
-		pl.redelivery.resumeWait(h, due)
-	}
-	wait := pl.pulled(ctx, h, resp, offset, time.Since(begun))
-	if resp.Incarnation != "" && resp.Incarnation != incarnation && resp.Code == protocol.PullNotFound {
-		return 0 // the broker has responded at once to report it
-	}
-	if _, next, _ := pl.cfg.client.MemberAddr(broker, h.from); resp.Code == protocol.PullRetryImmediately && next != id {
-		return 0 // the slave lacks the message and suggests another replica
-	}
-	if time.Since(begun) >= minHeld {
-		h.unheld = 0
-	}
-	if resp.Code == protocol.PullRetryImmediately && id == protocol.MasterID && offset > 0 && offset == resp.MaxOffset && h.unheld < maxUnheld {
-		h.unheld++
-		return 0 // PocketMQ's master has ended the long poll to get a commit
-	}
-	return wait
+	}, begun
 }
 
 // longPollTime is PullSuspend, and once more for each 2,048 queues, because renewing the
@@ -269,7 +278,7 @@ func (pl *puller) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullM
 	default:
 		return pl.failed(ctx, h, fmt.Errorf("%s responded to a pull with unexpected code %d", h.queue.BrokerName, resp.Code))
 	}
-	h.stayed = false
+	h.movedInPlace = false
 	pl.decoder.reportLost(h.queue, resp)
 
 	pl.table.mu.Lock()
@@ -301,7 +310,7 @@ func (pl *puller) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullM
 	signalRoom(wake)
 	pl.stats.countPull(h.queue.Topic, n, held)
 	if moved || held >= pl.cfg.PullSuspend/2 {
-		h.elsewhere = false
+		h.triedSlave = false
 	}
 	if !moved && held < pl.cfg.PullSuspend/2 && !(reserved && resp.Code == protocol.PullNotFound) {
 		// The broker neither waited nor advanced, as a lagging slave does. An immediate retry
@@ -344,10 +353,10 @@ func (pl *puller) pullElsewhere(ctx context.Context, h *heldQueue, former string
 		return pl.failed(ctx, h, err)
 	}
 	h.from = slave
-	if h.elsewhere { // the last try made no progress, so an immediate retry would spin
+	if h.triedSlave { // the last try made no progress, so an immediate retry would spin
 		return pl.cfg.PullErrorDelay
 	}
-	h.elsewhere = true
+	h.triedSlave = true
 	return 0
 }
 
@@ -401,8 +410,8 @@ func (pl *puller) failed(ctx context.Context, h *heldQueue, err error) time.Dura
 		return min(flowControlDelay, pl.cfg.PullErrorDelay)
 	}
 	log := pl.log.Debug
-	if !h.failing {
-		h.failing = true
+	if !h.pullFailing {
+		h.pullFailing = true
 		log = pl.log.Warn
 	}
 	log("pull failed, trying again", "queue", h.queue, "delay", pl.cfg.PullErrorDelay, "error", err)

@@ -22,7 +22,7 @@ func (rb *rebalancer) take(ctx context.Context, rd *round, route *client.Route, 
 	rb.table.mu.Lock()
 	old := rb.table.draining[q]
 	if old != nil {
-		old.wanted = true // the last handler triggers another round
+		old.reassigned = true // the last handler triggers another round
 	}
 	rb.table.mu.Unlock()
 	if old != nil {

@@ -61,7 +61,7 @@ func (r *recorder) record(ctx context.Context, sub subscription, routed bool) (s
 func (r *recorder) warn() {
 	r.table.mu.Lock()
 	for q, h := range r.table.held {
-		if h.accepted { // the broker of that commit has recorded the subscription, or reports it
+		if h.commitAccepted { // the broker of that commit has recorded the subscription, or reports it
 			delete(r.failed, q.Topic)
 		}
 	}

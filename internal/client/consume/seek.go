@@ -65,7 +65,7 @@ func (pl *puller) seek(q message.Queue, offset int64, commit, own bool) bool {
 	cancelPull := h.moveLocked(offset, commit)
 	h.poll.sought = own
 	h.poll.announced = false
-	h.unchecked = true
+	h.offsetFromSeek = true
 	wake := pl.flow.roomLocked(nil, h)
 	pl.table.mu.Unlock()
 	if cancelPull != nil {
@@ -139,8 +139,8 @@ func (pl *puller) offsetMoved(ctx context.Context, h *heldQueue, offset int64, r
 // afterMove returns the delay of the next pull. A reset to the current offset is reported once.
 // A broker that repeats it is faulty, and an immediate retry would spin.
 func (pl *puller) afterMove(h *heldQueue, offset, next int64) time.Duration {
-	again := h.stayed && next == offset
-	h.stayed = next == offset
+	again := h.movedInPlace && next == offset
+	h.movedInPlace = next == offset
 	if again {
 		return pl.cfg.PullErrorDelay
 	}

@@ -51,10 +51,10 @@ type heldQueue struct {
 	stopped chan struct{}
 
 	// Used only by the pull loop.
-	failing      bool      // the last pull failed; only the first failure of a series is a warning
+	pullFailing  bool      // the last pull failed; only the first failure of a series is a warning
 	unheld       int       // see maxUnheld
-	stayed       bool      // the last response moved the queue to the offset that it already had
-	elsewhere    bool      // a slave was tried in place of a master without a lease, with no progress since
+	movedInPlace bool      // the last response moved the queue to the offset that it already had
+	triedSlave   bool      // a slave was tried in place of a master without a lease, with no progress since
 	from         int64     // the broker ID that the last response suggested
 	corruptSince time.Time // when pulls began to fail on corrupt data; zero if they do not
 
@@ -62,37 +62,37 @@ type heldQueue struct {
 	committing chan struct{} // one slot, held during a commit so that the newest offset is sent last
 
 	// Guarded by queueTable.mu.
-	pq           processQueue
-	blocked      bool               // neither pulled nor delivered; see blockedLocked
-	lastPull     time.Time          // when the last pull was sent, or the queue was taken
-	lastDelivery time.Time          // zero before the first
-	forMaster    string             // the address of the last pull, if that was meant for the master
-	pulling      bool               // a pull is in flight
-	seeks        int                // how often the offset of the next pull was moved
-	pullSeeks    int                // seeks when the pull in flight began
-	cancelPull   context.CancelFunc // cancels that pull; for a polled queue also the pause after it
-	committed    int64              // the broker's offset; -1 if unknown
-	incarnation  string             // of the queue in which its offsets count; "" = unknown
-	unchecked    bool               // the next pull's offset is from a seek, and so of the broker's present queue
-	window       *protocol.Window   // of a dropped queue, until it is committed
-	outcomes     waitingOutcomes
+	pq             processQueue
+	blocked        bool               // neither pulled nor delivered; see blockedLocked
+	lastPull       time.Time          // when the last pull was sent, or the queue was taken
+	lastDelivery   time.Time          // zero before the first
+	forMaster      string             // the address of the last pull, if that was meant for the master
+	pulling        bool               // a pull is in flight
+	seeks          int                // how often the offset of the next pull was moved
+	pullSeeks      int                // seeks when the pull in flight began
+	cancelPull     context.CancelFunc // cancels that pull; for a polled queue also the pause after it
+	committed      int64              // the broker's offset; -1 if unknown
+	incarnation    string             // of the queue in which its offsets count; "" = unknown
+	offsetFromSeek bool               // the next pull's offset is from a seek, and so of the broker's present queue
+	window         *protocol.Window   // of a dropped queue, until it is committed
+	outcomes       waitingOutcomes
 	flow
-	running       int           // handler calls
-	handlersDone  chan struct{} // closed when running reaches 0; nil without a waiter
-	wanted        bool          // assigned again while draining: rebalance after the last handler
-	accepted      bool          // a broker has accepted a commit
-	noTopic       bool          // the broker refused the last commit because it lacks the topic
-	noTopicLogged bool
-	lock          queueLock
-	refused       bool // another member has the lock; logged
-	suspended     bool // orderly: waits after a failure
-	wait          orderlyWait
-	lastFailure   error // orderly: the handler's last error, for a dead letter
-	lastRefusal   error // orderly: of the dead letter that the queue waits for
-	revoked       bool  // orderly: dropped while its handler runs, whose result still counts
-	poll          polling
-	listed        bool       // in queueTable.ready
-	next          *heldQueue // in queueTable.ready
+	running        int           // handler calls
+	handlersDone   chan struct{} // closed when running reaches 0; nil without a waiter
+	reassigned     bool          // assigned again while draining: rebalance after the last handler
+	commitAccepted bool          // a broker has accepted a commit
+	noTopic        bool          // the broker refused the last commit because it lacks the topic
+	noTopicLogged  bool
+	lock           queueLock
+	lockRefused    bool // another member has the lock; logged
+	suspended      bool // orderly: waits after a failure
+	wait           orderlyWait
+	lastFailure    error // orderly: the handler's last error, for a dead letter
+	lastRefusal    error // orderly: of the dead letter that the queue waits for
+	revoked        bool  // orderly: dropped while its handler runs, whose result still counts
+	poll           polling
+	inReadyList    bool       // in queueTable.ready
+	next           *heldQueue // in queueTable.ready
 }
 
 func newQueueTable(cfg *Config, subs *subscriptions, pauses *pauseSet) *queueTable {
@@ -214,7 +214,7 @@ func (qt *queueTable) listLocked(h *heldQueue) {
 	if h.blocked {
 		return // flowControl.reblock lists it later
 	}
-	if !h.listed {
+	if !h.inReadyList {
 		qt.ready.push(h)
 	}
 	qt.wakeLocked()
@@ -243,7 +243,7 @@ func (qt *queueTable) waitLocked() {
 type readyList struct{ first, last *heldQueue }
 
 func (l *readyList) push(h *heldQueue) {
-	h.listed = true
+	h.inReadyList = true
 	if l.last == nil {
 		l.first = h
 	} else {
@@ -261,7 +261,7 @@ func (l *readyList) pop() *heldQueue {
 	if l.first == nil {
 		l.last = nil
 	}
-	h.next, h.listed = nil, false
+	h.next, h.inReadyList = nil, false
 	return h
 }
 

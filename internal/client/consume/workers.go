@@ -169,7 +169,7 @@ func (w *worker) releaseLocked() {
 	}
 	if h.pq.gone && h.running == 0 && wp.table.draining[h.queue] == h {
 		delete(wp.table.draining, h.queue)
-		if h.wanted {
+		if h.reassigned {
 			w.rebalance = true
 		}
 	}
