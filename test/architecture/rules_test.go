@@ -1,4 +1,4 @@
-package pocketmq_test
+package architecture_test
 
 import (
 	"fmt"
@@ -1217,6 +1217,14 @@ func TestEveryMutexDocumentsWhatItGuards(t *testing.T) {
 			return true
 		})
 	}
+}
+
+// TestMain runs the tests in the module's root.
+func TestMain(m *testing.M) {
+	if err := os.Chdir("../.."); err != nil {
+		panic(err)
+	}
+	m.Run()
 }
 
 // source is one Go file of this module.
