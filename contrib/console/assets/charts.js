@@ -9,7 +9,8 @@ import {tr} from './language.js';
 /** @import {Line, Point} from './history.js' */
 
 /** The events that explain a bend in a line. */
-const marked = new Set(['Action', 'AvoidanceEnded', 'BrokerAvoided', 'BrokerExpired', 'ElectionStarted', 'Elected', 'UncleanElection', 'MemberJoined', 'MemberLeft', 'OffsetJumped', 'StoreFenced', 'StoreRepaired', 'UnconsumedDeleted']);
+const marked = new Set(['Action', 'AvoidanceEnded', 'BrokerAvoided', 'BrokerExpired', 'ElectionStarted', 'Elected',
+  'UncleanElection', 'MemberJoined', 'MemberLeft', 'OffsetJumped', 'StoreFenced', 'StoreRepaired', 'UnconsumedDeleted']);
 
 /**
  * Draws the six highest lines.
@@ -44,6 +45,7 @@ export function chart(title, all, events) {
         el('title', {}, here.slice(0, 8).map(e => `${clock(e.time)} ${sentence(e)}`).join('\n')),
         el('line', {x1: at, x2: at, y1: 6, y2: 110}), el('circle', {cx: at, cy: 5, r: 3.5})))),
     el('div', {class: 'row'},
-      lines.map((line, i) => el('span', {class: `legend c${i}`}, line.name, ' ', el('b', {}, count(line.points.at(-1)?.[1] ?? (line.points.length ? null : 0))))),
+      lines.map((line, i) => el('span', {class: `legend c${i}`}, line.name, ' ',
+        el('b', {}, count(line.points.at(-1)?.[1] ?? (line.points.length ? null : 0))))),
       all.length > lines.length && el('span', {class: 'muted'}, tr('the highest of {0}', count(all.length)))));
 }

@@ -110,7 +110,8 @@ export function table(heads, rows, empty, keys) {
   const numeric = cell => typeof cell === 'number' || cell === null;
   return el('div', {class: 'card scroll'}, el('table', {},
     el('thead', {}, el('tr', {}, heads.map((head, i) => el('th', {class: numeric(rows[0]?.[i]) && 'number'}, head)))),
-    el('tbody', {}, rows.map((row, i) => el('tr', {'data-key': keys?.[i]}, row.map((cell, j) => el('td', {class: numeric(cell) && 'number', 'data-head': heads[j]}, numeric(cell) ? count(cell) : cell)))))));
+    el('tbody', {}, rows.map((row, i) => el('tr', {'data-key': keys?.[i]},
+      row.map((cell, j) => el('td', {class: numeric(cell) && 'number', 'data-head': heads[j]}, numeric(cell) ? count(cell) : cell)))))));
 }
 
 export const colors = 6;
@@ -137,4 +138,5 @@ export const queueName = q => `${q.broker}:${q.queue < 0 ? 'lite' : q.queue}`;
  * @type {(s: import('./console.js').State, label: string, path: string, a: Action) => Element | false}
  */
 export const action = (s, label, path, {done, body, question, key = label}) =>
-  s.now.allowChanges && el('button', {'data-key': key, 'data-post': path, 'data-done': done, 'data-body': body && JSON.stringify(body), 'data-confirm': question}, label);
+  s.now.allowChanges && el('button',
+    {'data-key': key, 'data-post': path, 'data-done': done, 'data-body': body && JSON.stringify(body), 'data-confirm': question}, label);

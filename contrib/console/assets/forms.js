@@ -51,12 +51,16 @@ async function change(path, body, done) {
 /** @typedef {Record<string, string | undefined>} Fields  of a form with data-diff, only those that the user has changed */
 
 /** @type {(f: Fields) => object} */
-const topicRequest = f => ({queues: number(f.queues), writeQueues: number(f.writeQueues), type: f.type || undefined, order: flag(f.order), compacted: flag(f.compacted), retention: f.retention?.trim() || undefined,
+const topicRequest = f => ({queues: number(f.queues), writeQueues: number(f.writeQueues), type: f.type || undefined,
+  order: flag(f.order), compacted: flag(f.compacted), retention: f.retention?.trim() || undefined,
   liteExpiration: f.liteExpiration?.trim() || undefined, maxAge: f.maxAge?.trim() || undefined});
 /** @type {(f: Fields) => object} */
 const groupRequest = f => ({consume: flag(f.consume), fifo: flag(f.fifo), maxRetries: number(f.maxRetries), retryDelays: words(f.retryDelays)});
 
-/** @type {Record<string, (fields: Fields, name: string, s: Pick<State, 'inputs'>) => string | Promise<string>>} by the form's ID; name is that of the page's address */
+/**
+ * By the form's ID; name is that of the page's address.
+ * @type {Record<string, (fields: Fields, name: string, s: Pick<State, 'inputs'>) => string | Promise<string>>}
+ */
 export const forms = {
   login({token = ''}) {
     if (/[^!-~]/.test(token.trim())) throw new Error(tr('The token is wrong.'));
@@ -71,7 +75,8 @@ export const forms = {
   },
   async send({body, tag, keys = '', shardingKey, delay = ''}, topic) {
     /** @type {Schemas['Sent']} */
-    const sent = await call(`topics/${escape(topic)}/messages`, {body, tag, shardingKey, keys: keys.split(' ').filter(Boolean), delay: delay.trim() || undefined});
+    const sent = await call(`topics/${escape(topic)}/messages`,
+      {body, tag, shardingKey, keys: keys.split(' ').filter(Boolean), delay: delay.trim() || undefined});
     return sent.warning ?? tr('Sent {0}.', sent.id);
   },
   async reset({topic: typed = '', to, time = ''}, group) {

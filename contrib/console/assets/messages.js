@@ -48,7 +48,8 @@ async function deliveries(m) {
     /** @type {Schemas['DeliveryList']} */
     const list = await cached(`messages/${m.offsetId}/groups`, 3000);
     return [warning(list.warning), list.groups.length === 0 && el('p', {class: 'muted'}, tr('No consumer group reads this topic.')),
-      el('ul', {class: 'deliveries'}, list.groups.map(d => el('li', {'data-key': d.group}, link('groups', d.group), ' ', badge(...states[d.state]), ' ', el('span', {class: 'text muted'},
+      el('ul', {class: 'deliveries'}, list.groups.map(d => el('li', {'data-key': d.group},
+        link('groups', d.group), ' ', badge(...states[d.state]), ' ', el('span', {class: 'text muted'},
         [d.failures > 0 && tr('{0} failed', count(d.failures)), d.due && tr('next attempt {0}', moment(d.due)), d.lastError].filter(Boolean).join(' · ')))))];
   } catch (e) {
     return warning(tr('Its consumer groups are unknown: {0}', reason(e)));
@@ -85,7 +86,8 @@ async function details(s, m, withGroups) {
   return el('details', {'data-opens': m.offsetId}, el('summary', {class: 'text'}, preview(bodyOf(m)) || tr('(empty)')),
     s.opened.has(m.offsetId) && [
       el('div', {}, await wholeBody(m.offsetId, m)),
-      el('dl', {}, [...facts, ...Object.entries(m.properties ?? {})].map(([name, value]) => [el('dt', {class: 'text'}, name), el('dd', {class: 'text'}, value)])),
+      el('dl', {}, [...facts, ...Object.entries(m.properties ?? {})]
+        .map(([name, value]) => [el('dt', {class: 'text'}, name), el('dd', {class: 'text'}, value)])),
       withGroups && await deliveries(m),
       s.now.topics.some(t => t.name === 'RMQ_SYS_TRACE_TOPIC') && await trace(m),
     ]);

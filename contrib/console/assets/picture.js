@@ -247,7 +247,8 @@ function chips(g, queues, name, kind) {
  * Reports whether a group reads with POP. Its members then share the queues, and own none.
  * @type {(s: State, g: Schemas['Group']) => boolean}
  */
-const pops = (s, g) => g.members.length > 0 && ownQueues(g).every(q => q.owners.length === 0) && s.now.groups.some(other => other.name === g.name && other.acked);
+const pops = (s, g) => g.members.length > 0 && ownQueues(g).every(q => q.owners.length === 0) &&
+  s.now.groups.some(other => other.name === g.name && other.acked);
 
 /** @type {Map<string, (string | undefined)[]>} each group's client IDs, at the index of their colour */
 const palettes = new Map();

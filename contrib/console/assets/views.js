@@ -22,7 +22,8 @@ const heading = text => el('h2', {}, text);
 const known = (group, n) => (group.lagUnknown ? null : n);
 
 /** @type {(s: State, label: string, name: string) => Element} */
-const filterField = (s, label, name) => el('label', {}, label, el('input', {'data-input': name, type: 'search', value: s.inputs[name] ?? '', autocomplete: 'off'}));
+const filterField = (s, label, name) => el('label', {}, label,
+  el('input', {'data-input': name, type: 'search', value: s.inputs[name] ?? '', autocomplete: 'off'}));
 
 const pageRows = 50, settingsMaxAgeMs = 5000;
 
@@ -44,14 +45,16 @@ function longTable(s, {kind, empty, heads, items, row, filters}) {
 }
 
 /** @type {() => Promise<Schemas['GroupSettingsList']>} */
-const groupSettings = () => /** @type {Promise<Schemas['GroupSettingsList']>} */ (cached('groups', settingsMaxAgeMs)).catch((/** @type {unknown} */ e) => ({groups: [], warning: reason(e)}));
+const groupSettings = () => /** @type {Promise<Schemas['GroupSettingsList']>} */ (cached('groups', settingsMaxAgeMs))
+  .catch((/** @type {unknown} */ e) => ({groups: [], warning: reason(e)}));
 
 /**
  * Lists what retention spares on the masters.
  * @type {(s: State, keep: (k: Schemas['Kept']) => boolean) => Child}
  */
 function keptTable(s, keep) {
-  const rows = s.now.brokers.filter(b => b.role === 'master').flatMap(b => (b.kept ?? []).filter(keep).map(k => ({...k, broker: b.group}))).sort((a, b) => b.messages - a.messages);
+  const rows = s.now.brokers.filter(b => b.role === 'master')
+    .flatMap(b => (b.kept ?? []).filter(keep).map(k => ({...k, broker: b.group}))).sort((a, b) => b.messages - a.messages);
   return rows.length > 0 && el('div', {'data-key': 'kept'}, heading(tr('Kept from retention until consumed')),
     table([tr('Group'), tr('Topic'), tr('Broker group'), tr('Messages')], rows.slice(0, pageRows)
       .map(k => [k.group ? link('groups', k.group) : tr('the first to subscribe'), link('topics', k.topic), k.broker, k.messages]), ''));
@@ -90,7 +93,8 @@ async function liteTable(group, lite) {
 /** @type {(s: State, group: string) => Promise<Child>} */
 async function subscriptionTable(s, group) {
   const path = `groups/${escape(group)}/subscriptions`;
-  const list = await /** @type {Promise<Schemas['SubscriptionList']>} */ (cached(path, settingsMaxAgeMs)).catch((/** @type {unknown} */ e) => ({subscriptions: [], warning: reason(e)}));
+  const list = await /** @type {Promise<Schemas['SubscriptionList']>} */ (cached(path, settingsMaxAgeMs))
+    .catch((/** @type {unknown} */ e) => ({subscriptions: [], warning: reason(e)}));
   /** @type {(sub: Schemas['Subscription'] & {name: string}) => Child[]} */
   const row = sub => [
     link('topics', sub.topic), sub.declared ? tr('declared') : sub.expired ? tr('expired') : tr('active'), sub.backlog, brief(sub.unused),
@@ -137,7 +141,8 @@ export const pages = {
     }
     const path = `topics/${escape(name)}`;
     /** @type {[Schemas['Topic'], Schemas['TopicSettingsList']]} */
-    const responses = await Promise.all([call(path), cached(`${path}/settings`, settingsMaxAgeMs).catch((/** @type {unknown} */ e) => ({brokers: [], warning: reason(e)}))]);
+    const responses = await Promise.all([call(path),
+      cached(`${path}/settings`, settingsMaxAgeMs).catch((/** @type {unknown} */ e) => ({brokers: [], warning: reason(e)}))]);
     const [topic, settings] = responses, system = s.now.topics.some(t => t.name === name && t.system);
     return [
       heading(name), el('p', {}, link('messages', name, tr('Browse its messages'))), el('div', {}, warning(topic.warning ?? settings.warning)),
