@@ -1,4 +1,4 @@
-package protocol
+package protocol_test
 
 import (
 	"context"
@@ -7,17 +7,19 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // fakeConn records the last request and returns fixed results.
 type fakeConn struct {
-	got    Request
+	got    protocol.Request
 	resp   any
 	err    error
 	closed bool
 }
 
-func (c *fakeConn) Handle(_ context.Context, q Request) (any, error) {
+func (c *fakeConn) Handle(_ context.Context, q protocol.Request) (any, error) {
 	c.got = q
 	return c.resp, c.err
 }
@@ -27,7 +29,7 @@ func (c *fakeConn) Alive() bool  { return !c.closed }
 // newRequest is a command without a typed method.
 type newRequest struct{}
 
-func (*newRequest) Info() Info { return Info{Code: 4711} }
+func (*newRequest) Info() protocol.Info { return protocol.Info{Code: 4711} }
 
 // checkMethods checks that each method of s reaches conn and returns both its results.
 func checkMethods[S any](t *testing.T, conn *fakeConn, s S) {
@@ -40,7 +42,7 @@ func checkMethods[S any](t *testing.T, conn *fakeConn, s S) {
 		if m.Type.NumOut() == 0 {
 			method.Call([]reflect.Value{q})
 		} else {
-			conn.resp, conn.err = reflect.New(m.Type.Out(0).Elem()).Interface(), ErrFlushDiskTimeout
+			conn.resp, conn.err = reflect.New(m.Type.Out(0).Elem()).Interface(), protocol.ErrFlushDiskTimeout
 			out := method.Call([]reflect.Value{reflect.ValueOf(t.Context()), q})
 			assert.Same(t, conn.resp, out[0].Interface(), m.Name)
 			assert.Same(t, conn.err, out[1].Interface(), m.Name)
@@ -51,38 +53,38 @@ func checkMethods[S any](t *testing.T, conn *fakeConn, s S) {
 
 func TestAdaptersCarryEveryTypedMethod(t *testing.T) {
 	c := &fakeConn{}
-	checkMethods(t, c, AsBrokerConn(FromBrokerConn(struct{ BrokerConn }{AsBrokerConn(c)})))
-	checkMethods(t, c, AsNameServerConn(FromNameServerConn(struct{ NameServerConn }{AsNameServerConn(c)})))
-	checkMethods(t, c, AsPeer(FromPeer(struct{ Peer }{AsPeer(c)})))
+	checkMethods(t, c, protocol.AsBrokerConn(protocol.FromBrokerConn(struct{ protocol.BrokerConn }{protocol.AsBrokerConn(c)})))
+	checkMethods(t, c, protocol.AsNameServerConn(protocol.FromNameServerConn(struct{ protocol.NameServerConn }{protocol.AsNameServerConn(c)})))
+	checkMethods(t, c, protocol.AsPeer(protocol.FromPeer(struct{ protocol.Peer }{protocol.AsPeer(c)})))
 }
 
 func TestAdaptersUnwrapAndKeepNil(t *testing.T) {
 	c := &fakeConn{}
-	assert.Same(t, c, FromBrokerConn(AsBrokerConn(c)))
-	assert.Same(t, c, FromNameServerConn(AsNameServerConn(c)))
-	assert.Same(t, c, FromPeer(AsPeer(c)))
-	for i, v := range []any{AsBrokerConn(nil), FromBrokerConn(nil), AsNameServerConn(nil), FromNameServerConn(nil), AsPeer(nil), FromPeer(nil)} {
+	assert.Same(t, c, protocol.FromBrokerConn(protocol.AsBrokerConn(c)))
+	assert.Same(t, c, protocol.FromNameServerConn(protocol.AsNameServerConn(c)))
+	assert.Same(t, c, protocol.FromPeer(protocol.AsPeer(c)))
+	for i, v := range []any{protocol.AsBrokerConn(nil), protocol.FromBrokerConn(nil), protocol.AsNameServerConn(nil), protocol.FromNameServerConn(nil), protocol.AsPeer(nil), protocol.FromPeer(nil)} {
 		assert.True(t, v == nil, i)
 	}
 }
 
 // sendCounter overrides one method and forwards Handle.
 type sendCounter struct {
-	BrokerConn
-	Handler
+	protocol.BrokerConn
+	protocol.Handler
 	sends int
 }
 
-func (w *sendCounter) SendMessage(ctx context.Context, q *SendMessageRequest) (*SendMessageResponse, error) {
+func (w *sendCounter) SendMessage(ctx context.Context, q *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
 	w.sends++
 	return w.BrokerConn.SendMessage(ctx, q)
 }
 
 func TestAWrapperSeesTheMethodItOverrides(t *testing.T) {
 	c := &fakeConn{}
-	w := &sendCounter{BrokerConn: AsBrokerConn(c), Handler: c}
-	for _, q := range []Request{&SendMessageRequest{}, &PullMessageRequest{}, &newRequest{}} {
-		resp, err := FromBrokerConn(w).Handle(t.Context(), q)
+	w := &sendCounter{BrokerConn: protocol.AsBrokerConn(c), Handler: c}
+	for _, q := range []protocol.Request{&protocol.SendMessageRequest{}, &protocol.PullMessageRequest{}, &newRequest{}} {
+		resp, err := protocol.FromBrokerConn(w).Handle(t.Context(), q)
 		require.NoError(t, err)
 		assert.True(t, resp == nil, "a nil response is a plain nil")
 		assert.Same(t, q, c.got)
@@ -92,13 +94,13 @@ func TestAWrapperSeesTheMethodItOverrides(t *testing.T) {
 
 func TestANewCommandNeedsHandle(t *testing.T) {
 	c := &fakeConn{}
-	for _, h := range []Handler{
-		FromBrokerConn(struct{ BrokerConn }{AsBrokerConn(c)}),
-		FromNameServerConn(struct{ NameServerConn }{AsNameServerConn(c)}),
-		FromPeer(struct{ Peer }{AsPeer(c)}),
+	for _, h := range []protocol.Handler{
+		protocol.FromBrokerConn(struct{ protocol.BrokerConn }{protocol.AsBrokerConn(c)}),
+		protocol.FromNameServerConn(struct{ protocol.NameServerConn }{protocol.AsNameServerConn(c)}),
+		protocol.FromPeer(struct{ protocol.Peer }{protocol.AsPeer(c)}),
 	} {
 		_, err := h.Handle(t.Context(), &newRequest{})
-		assert.ErrorIs(t, AsError(err), ErrNotSupported, "also after a transport has converted it")
+		assert.ErrorIs(t, protocol.AsError(err), protocol.ErrNotSupported, "also after a transport has converted it")
 		assert.ErrorContains(t, err, "4711")
 		assert.ErrorContains(t, err, "add a Handle method")
 		assert.Nil(t, c.got)
@@ -106,15 +108,29 @@ func TestANewCommandNeedsHandle(t *testing.T) {
 }
 
 func TestAdaptersForwardCloseAndAlive(t *testing.T) {
-	for _, wrap := range []func(Conn) Conn{
-		func(c Conn) Conn { return FromBrokerConn(struct{ *brokerMethods }{&brokerMethods{c}}) },
-		func(c Conn) Conn { return FromNameServerConn(struct{ *nameServerMethods }{&nameServerMethods{c}}) },
+	type liveness interface{ Alive() bool }
+	type broker interface {
+		protocol.BrokerConn
+		liveness
+	}
+	type nameServer interface {
+		protocol.NameServerConn
+		liveness
+	}
+	alive := func(c protocol.Conn) bool { return c.(liveness).Alive() }
+	for _, wrap := range []func(protocol.Conn) protocol.Conn{
+		func(c protocol.Conn) protocol.Conn {
+			return protocol.FromBrokerConn(struct{ broker }{protocol.AsBrokerConn(c).(broker)})
+		},
+		func(c protocol.Conn) protocol.Conn {
+			return protocol.FromNameServerConn(struct{ nameServer }{protocol.AsNameServerConn(c).(nameServer)})
+		},
 	} {
-		c := &fakeConn{err: ErrClosed}
+		c := &fakeConn{err: protocol.ErrClosed}
 		conn := wrap(c)
 		assert.True(t, alive(conn))
-		assert.Same(t, ErrClosed, conn.Close())
+		assert.Same(t, protocol.ErrClosed, conn.Close())
 		assert.False(t, alive(conn))
-		assert.True(t, alive(wrap(struct{ Conn }{c})), "without Alive a session counts as alive")
+		assert.True(t, alive(wrap(struct{ protocol.Conn }{c})), "without Alive a session counts as alive")
 	}
 }

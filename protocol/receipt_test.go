@@ -1,4 +1,4 @@
-package protocol
+package protocol_test
 
 import (
 	"testing"
@@ -8,29 +8,30 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 const receiptText = "3 1700000000123 60000 7 1 broker-a 2 5"
 
 func TestReceiptHasRocketMQsTextForm(t *testing.T) {
-	want := Receipt{3, time.UnixMilli(1700000000123), time.Minute, 7, FromRetry, "broker-a", 2, 5}
+	want := protocol.Receipt{3, time.UnixMilli(1700000000123), time.Minute, 7, protocol.FromRetry, "broker-a", 2, 5}
 	assert.Equal(t, receiptText, want.String())
 	for _, text := range []string{receiptText, receiptText + " 4711"} {
-		got, err := ParseReceipt(text)
+		got, err := protocol.ParseReceipt(text)
 		require.NoError(t, err)
 		assert.Equal(t, want, got)
 	}
 	for _, text := range []string{"", "0 1 2 3 0 b 4", "0 1 2 3 3 b 4 5", "0 1 2 3 0 b -1 5", "0 x 2 3 0 b 4 5", "0 1 9223372036855 3 0 b 4 5"} {
-		_, err := ParseReceipt(text)
-		assert.ErrorIs(t, err, ErrInvalidReceipt, text)
+		_, err := protocol.ParseReceipt(text)
+		assert.ErrorIs(t, err, protocol.ErrInvalidReceipt, text)
 	}
 }
 
 func FuzzReceipt(f *testing.F) {
 	f.Add(receiptText)
 	f.Fuzz(func(t *testing.T, text string) {
-		if r, err := ParseReceipt(text); err == nil {
-			again, err := ParseReceipt(r.String())
+		if r, err := protocol.ParseReceipt(text); err == nil {
+			again, err := protocol.ParseReceipt(r.String())
 			require.NoError(t, err)
 			require.Equal(t, r, again)
 		}
@@ -38,9 +39,9 @@ func FuzzReceipt(f *testing.F) {
 }
 
 func TestResolveReadsTheResponsesOfRocketMQ(t *testing.T) {
-	resp := &PopMessageResponse{PopTime: time.UnixMilli(9), Invisible: time.Second, ReviveQueueID: 1, Queues: []PoppedQueue{
+	resp := &protocol.PopMessageResponse{PopTime: time.UnixMilli(9), Invisible: time.Second, ReviveQueueID: 1, Queues: []protocol.PoppedQueue{
 		{QueueID: 2, StartOffset: 4, Offsets: []int64{4, 5}, Redeliveries: []int{0, 3}},
-		{Source: FromRetryV2, QueueID: 2, StartOffset: 5, Offsets: []int64{5}},
+		{Source: protocol.FromRetryV2, QueueID: 2, StartOffset: 5, Offsets: []int64{5}},
 		{QueueID: 0, StartOffset: 7, Offsets: []int64{8}},
 	}}
 	light := map[string]string{message.PropInnerMultiDispatch: "%LMQ%a,%LMQ%b", message.PropInnerMultiQueueOffset: "1,8"}
@@ -63,7 +64,7 @@ func TestResolveReadsTheResponsesOfRocketMQ(t *testing.T) {
 		require.NoError(t, err)
 		got, err := resp.Resolve(c.popped, m)
 		if c.want == "" {
-			assert.ErrorIs(t, err, ErrInvalidReceipt)
+			assert.ErrorIs(t, err, protocol.ErrInvalidReceipt)
 			continue
 		}
 		require.NoError(t, err)
