@@ -68,8 +68,20 @@ func TestNoTestCompilesTheLibraryAgain(t *testing.T) {
 	}
 	for _, f := range sources(t) {
 		belowRoot := rowOf(layers, entryOf(t, f.pkg)) > rowOf(layers, ".")
-		if belowRoot && hasInternalTests[f.pkg] {
+		if belowRoot && hasInternalTests[f.pkg] && f.pkg != "remoting" { // only the root imports remoting
 			assert.NotContains(t, f.imports, modulePath, "%s: move this file to the directory test", f.path)
 		}
+	}
+}
+
+func TestTheReadingOrderNamesExistingFunctions(t *testing.T) {
+	design, err := os.ReadFile("DESIGN.md")
+	require.NoError(t, err)
+	steps := regexp.MustCompile("(?m)^\\| `(\\S+\\.go)` \\| `(\\w+)` ").FindAllStringSubmatch(string(design), -1)
+	require.NotEmpty(t, steps)
+	for _, step := range steps {
+		code, err := os.ReadFile(step[1])
+		require.NoError(t, err)
+		assert.True(t, regexp.MustCompile(`\nfunc (\(.*\) )?`+step[2]+`\(`).Match(code), "%s has no function %s", step[1], step[2])
 	}
 }
