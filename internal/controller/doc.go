@@ -6,4 +6,6 @@
 // A [Group] observes the running members of any broker group, and its Controller if there is
 // one. It decides when the group has started and when it is in sync, and it carries out
 // election requests.
+//
+// Black-box tests: test/failover_*_test.go.
 package controller

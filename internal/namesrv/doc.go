@@ -14,4 +14,6 @@
 //     namespace.
 //
 // Lock order: the session or the list, then the route table, then its view.
+//
+// Black-box tests: test/namesrv_*_test.go, test/wire_namesrv_test.go.
 package namesrv

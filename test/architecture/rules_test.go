@@ -18,7 +18,7 @@ import (
 var goroutineOwners = map[string]string{
 	"internal/faultinject/chaos/engine.go":       "Engine.Stop",
 	"migrate/lease.go":                           "renewals: joined before withLease returns",
-	"migrate/site.go":                            "queues and brokers in parallel: joined before each returns",
+	"migrate/cluster.go":                         "queues and brokers in parallel: joined before each returns",
 	"contrib/grpcproxy/internal/proxy/proxy.go":  "ends revoked sessions: joined by Close",
 	"internal/access/stream.go":                  "the handshakes of streams: joined by the listener's Close",
 	"internal/disk/backup/writer.go":             "syncs of files: joined before the function returns",

@@ -9,4 +9,6 @@
 //	apply.go                        applying the changes that this broker has missed
 //	apply_late.go, recent_file.go   ordering them with newer changes
 //	join*.go                        copying settings for a new broker group or topic
+//
+// Black-box tests: test/stopped_groups*_test.go, test/growth*_test.go.
 package catchup

@@ -3,4 +3,6 @@
 // retain decides what may be deleted. Java: the broker's lite package.
 //
 // Lock order: the service's turn or the metadata's deletions, then POP's locks.
+//
+// Black-box tests: test/consumer_lite_test.go, test/lite_*_test.go.
 package litetopics

@@ -13,4 +13,6 @@
 // ID, offsets beyond the log, or an unclean election.
 //
 // Lock order: a table restore, a deletion, logging, then the tables.
+//
+// Black-box tests: test/metadata_*_test.go.
 package metadata

@@ -11,4 +11,6 @@
 // others, and groups.MergeRecord decides between them. docs/reference/retention.md states the rules.
 //
 // Differs: RocketMQ counts the topics with a committed offset, at each broker separately.
+//
+// Black-box tests: test/progress*_test.go, test/keeping*_test.go.
 package progress

@@ -7,4 +7,6 @@
 //
 // A master that auto-creates a topic announces the whole route before it registers its own part,
 // so a sharding key picks the queue that it will keep. It then queries the other masters.
+//
+// Black-box tests: test/broker_register_test.go, test/namesrv_restart_test.go.
 package registrar

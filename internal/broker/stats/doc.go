@@ -3,4 +3,6 @@
 //
 // A send passes its store time to the meters instead of reading the clock. A group's pull offset
 // belongs to the session that pulls (groups.Pullers), so nothing stays in flight when it ends.
+//
+// Black-box tests: test/metrics_test.go.
 package stats

@@ -7,4 +7,6 @@
 // becoming a timer.
 //
 // Differs: RocketMQ has a timer topic and a wheel with one-second slots.
+//
+// Black-box tests: test/broker_timer_test.go, test/producer_timer_test.go.
 package timer

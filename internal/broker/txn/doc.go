@@ -7,4 +7,6 @@
 //
 // Differs: RocketMQ 4 and 5 keep transactions in two system topics, and deliver a message
 // once for each commit request.
+//
+// Black-box tests: test/broker_transaction_test.go, test/transaction_client_test.go.
 package txn

@@ -13,4 +13,6 @@
 //     messages than one response. At RocketMQ's broker it continues by time.
 //   - A lookup by ID compares the record's store host with the ID. It cannot verify more,
 //     because positions are reused after a truncation.
+//
+// Black-box tests: test/admin_*_test.go.
 package admin

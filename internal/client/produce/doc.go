@@ -15,4 +15,6 @@
 //     tries the next session, because producers of different groups can share a client ID.
 //   - A cancelled send or a refused message does not count against the broker. The attempt's
 //     own timeout does.
+//
+// Black-box tests: test/producer_*_test.go.
 package produce

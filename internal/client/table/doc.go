@@ -11,4 +11,6 @@
 // A queue is read again from its start, and the difference applied in one step, whenever
 // the view may have missed something: the broker lost its tail, the topic was created again, or
 // compaction removed records that were not read yet.
+//
+// Black-box tests: test/table*_test.go.
 package table
