@@ -12,7 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 )
 
-// appender assigns positions and queue offsets, and writes the log. append_group.go describes the group commit.
+// appender assigns positions and queue offsets, and writes the log. append_group_commit.go describes the group commit.
 type appender struct {
 	base
 	format     *formatFile

@@ -65,7 +65,7 @@
 // append, a read and a recovery through them:
 //
 //  1. store.go: [Store], its parts, and [Open].
-//  2. append.go, append_group.go: [Store.Append] and group commit.
+//  2. append.go, append_group_commit.go: [Store.Append] and group commit.
 //  3. internal/commitlog/log.go and write.go: the files of the log.
 //  4. dispatch.go, internal/consumequeue/queue.go: a record enters its consume queue.
 //  5. read.go: [Store.Get].

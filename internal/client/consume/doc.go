@@ -11,13 +11,13 @@
 //
 //	rebalancer    takes and drops queues                      rebalance*.go
 //	allocator     computes the member's assignment            assignment*.go, members.go
-//	startOffsets  decides where a new queue starts            start.go
+//	startOffsets  decides where a new queue starts            start_offsets.go
 //	workerPool    calls the handler                           workers.go, orderly*.go, pop_workers.go
 //	poller        serves Poll and Receive                     poll.go
 //	puller        fills each queue's processQueue             pull.go, seek.go, incarnation.go, corrupt.go
 //	popper        pops and acknowledges                       pop.go, pop_*.go
-//	redelivery    sends failed messages back                  sendback.go, retry.go, overdue.go
-//	outcomeWaiter repeats the outcomes that a broker refuses  outcomes.go
+//	redelivery    sends failed messages back                  sendback.go, local_redelivery.go, overdue.go
+//	outcomeWaiter repeats the outcomes that a broker refuses  refused_outcomes.go
 //	decoder       decodes records, reports unreadable ones    unreadable.go
 //	committer     commits offsets                             offsets.go, localoffsets.go
 //	queueLocks    locks an orderly consumer's queues          locks.go
