@@ -84,8 +84,10 @@ func (x *Index) readRun(r *run) ([]Entry, error) {
 		}
 		for j := range r.inBlock(i) {
 			e := block.entry(j)
-			if n := len(entries); j == 0 && e.Hash != firstHashes[i] ||
-				n > 0 && (e.Hash < entries[n-1].Hash || e.Hash == entries[n-1].Hash && e.Position < entries[n-1].Position) {
+			n := len(entries)
+			wrongFirstHash := j == 0 && e.Hash != firstHashes[i]
+			descends := n > 0 && (e.Hash < entries[n-1].Hash || e.Hash == entries[n-1].Hash && e.Position < entries[n-1].Position)
+			if wrongFirstHash || descends {
 				return nil, r.corrupt(uint32(i)+1, "the entries are not sorted")
 			}
 			entries = append(entries, e)
