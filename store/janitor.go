@@ -103,6 +103,11 @@ const (
 	rollBlocks = 2048
 	// maxDerivedBlocks is the size at which such a file is full.
 	maxDerivedBlocks = consumequeue.ExtentBlocks
+
+	// Each new extent file uses up block numbers, which only a rebuild resets. From rebuildBlock on, the next
+	// start rebuilds. From lastRolledBlock on, files grow to their full size, so that the numbers last.
+	rebuildBlock    = math.MaxUint32 / 2
+	lastRolledBlock = math.MaxUint32 / 16 * 15
 )
 
 // rollDerived starts new extent and index files after beginWrite, and those that a small disk
@@ -115,8 +120,11 @@ func (j *janitor) rollDerived() {
 	if limit == 0 || j.health.readOnly != nil {
 		return
 	}
-	if j.extents.NextBlock() > math.MaxUint32/2 { // each new file uses up block numbers, which only a rebuild resets
+	next := j.extents.NextBlock()
+	if next > rebuildBlock {
 		j.health.stale.Store(true)
+	}
+	if next > lastRolledBlock {
 		return
 	}
 	if err := cmp.Or(j.extents.Roll(limit), j.index.Roll(limit)); err != nil {

@@ -39,7 +39,7 @@ type cost struct {
 	bytes   int64 // when it is written
 	later   int64 // in addition, while it is kept
 	largest int64 // of its records; 0 if they are not kept
-	fanOut  int64 // the most light queues that one of them has or will enter
+	fanOut  int64 // the most times its size that one of them adds later; see fanOutOf
 	// copiedKeys is the index entries of copies that bytes lacks. They count once the batch is
 	// admitted, because a share is only certain to hold its records.
 	copiedKeys int64
@@ -142,12 +142,16 @@ func lightQueuesOf(record message.View) []byte {
 	return names
 }
 
+// fanOutOf returns how many times its size a waiting message adds to the directory, in the copies for
+// its light queues and in index entries. It rounds up.
 func fanOutOf(record message.View) int64 {
-	names := lightQueuesOf(record)
-	if len(names) == 0 {
-		return 0
+	var copies int64
+	if names := lightQueuesOf(record); len(names) > 0 {
+		copies = int64(bytes.Count(names, []byte{','})) + 1
 	}
-	return int64(bytes.Count(names, []byte{','})) + 1
+	size := int64(len(record))
+	indexBytes := (1 + copies) * furtherKeyBytes(record)
+	return copies + (indexBytes+size-1)/size
 }
 
 // destinationOf returns the topic in which a message is delivered.

@@ -75,9 +75,10 @@ func (g *diskGuard) worstLoad(d demands) load {
 	size, records := g.log.Size(), g.log.Written()-g.log.First()+1
 	largest := min(size, maxLargestRecord)
 	worst := load{live: size, debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), step: largest, largest: largest}
-	worst.debt += g.index.Size().Unwritten
+	index := g.index.Size()
+	worst.debt += index.Unwritten
 	if g.queues.Light() > 0 || d.fanOut > 0 {
-		worst.debt += max(d.fanOut, 1) * (size + size/4 + 2*worst.debt)
+		worst.debt += max(d.fanOut, 1) * (size + size/4 + index.Total + 2*worst.debt)
 	}
 	return worst
 }

@@ -20,7 +20,7 @@ type ledger struct {
 		state   *spaceState
 		unseen  []admitted // oldest first; the last one grows
 		step    cleaningStep
-		fanOut  int64 // the most light queues of a record
+		fanOut  int64 // the largest of any cost or survey
 		refusal refusal
 	}
 }

@@ -361,7 +361,7 @@ type survey struct {
 	pinnedState int64      // see load
 	postponed   int64      // see load
 	waiting     bool       // see load
-	fanOut      int64      // about the most light queues of a live record
+	fanOut      int64      // about the largest of a live record; see cost
 	keyDensity  float64    // bytes of key index per byte of log
 
 	compacted  bool // it has counted compacted queues for space

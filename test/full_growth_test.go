@@ -66,6 +66,23 @@ func TestTheKeysOfRetriesDoNotOverfillABroker(t *testing.T) {
 	})
 }
 
+func TestTheKeysOfWaitingMessagesDoNotOverfillABroker(t *testing.T) {
+	t.Parallel()
+	for _, timing := range testenv.Size([]messageTiming{inOpenTransaction}, []messageTiming{inOpenTransaction, afterTimer, afterLevel}) {
+		t.Run(string(timing), func(t *testing.T) {
+			mix := fullMix{Readers: []readerKind{popReader}, Bodies: []int{1}, Keys: manyKeys, Timings: []messageTiming{timing}}
+			growthHistories(t, mix, func(h *fullHistory) {
+				h.stopGroups()
+				h.sendUntilRefused()
+				h.setFailure(plainFailure)
+				h.startGroups()
+				h.setDecides(true)
+				h.sleep(90 * time.Second)
+			})
+		})
+	}
+}
+
 func skipUnlessLong(t *testing.T) {
 	if !testenv.Long() {
 		t.Skip("filling a broker with the smallest messages is slow: set POCKETMQ_LONG=1")
@@ -77,7 +94,9 @@ func growthHistories(t *testing.T, mix fullMix, operate func(*fullHistory)) {
 	t.Parallel()
 	mix.Limit = smallLimit
 	mix.Routes = []messageRoute{mix.Readers[0].route()}
-	mix.Timings = []messageTiming{atOnce}
+	if mix.Timings == nil {
+		mix.Timings = []messageTiming{atOnce}
+	}
 	mix.Batches = true
 	mix.RetryIn = time.Minute
 	mix.MaxReconsume = 1 << 20

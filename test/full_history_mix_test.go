@@ -80,6 +80,8 @@ const (
 const (
 	// largestBody is the default of BrokerConfig.MaxMessageSize. The history shrinks a large body until it is accepted.
 	largestBody = 4 << 20
+	// manyKeys of one or two characters take about four times as much in the index as in the log.
+	manyKeys = 600
 	// longestWait is the longest delay of a message or a retry.
 	longestWait = 4 * time.Minute
 	// transactionImmunity is the time before the first check.
@@ -157,6 +159,11 @@ func drawFullMix(rng *rand.Rand) fullMix {
 	m.Resends = rng.IntN(3) == 0
 	m.LongErrors = rng.IntN(3) == 0
 	m.Keys = pick(rng, []int{0, 0, 0, 1, 30})
+	if indexExceedsLog := rng.IntN(12) == 0 && m.Limit > 0; indexExceedsLog {
+		m.Keys = manyKeys
+		m.Bodies = []int{1}
+		m.RetryIn = time.Minute
+	}
 	return m
 }
 

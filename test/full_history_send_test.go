@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -49,6 +50,7 @@ func (h *fullHistory) sendSome() { h.sendBytes(h.rng.Int64N(h.room() / 4)) }
 func (h *fullHistory) sendBytes(bytes int64) {
 	const (
 		recordBytes    = 200 // besides the body
+		keyBytes       = 12  // in the index
 		batchBytes     = 16 << 10
 		bytesPerSecond = 512 << 10
 	)
@@ -70,7 +72,7 @@ func (h *fullHistory) sendBytes(bytes int64) {
 			refused++
 			continue
 		}
-		cost := int64(count * (m.size + recordBytes))
+		cost := int64(count * (m.size + recordBytes + h.mix.Keys*keyBytes))
 		accepted += count
 		bytes -= cost
 		if h.mix.OnDisk || !h.mix.Bursts { // FreeBytes cannot stop a burst as a real disk does
@@ -182,7 +184,7 @@ func (h *fullHistory) forget(batch []*pocketmq.Message) {
 func (h *fullHistory) build(m fullMessage) pocketmq.Message {
 	msg := pocketmq.Message{Topic: "T", Body: fullBodies[:m.size]}
 	for key := range h.mix.Keys {
-		msg.Keys = append(msg.Keys, fmt.Sprint(key))
+		msg.Keys = append(msg.Keys, strconv.FormatInt(int64(key), 36))
 	}
 	switch {
 	case m.route == lightRoute:
