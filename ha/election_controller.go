@@ -35,17 +35,17 @@ type Controller struct {
 	serving   bool // Master's current incarnation is the one that has served
 	left      bool // Master is alive and gave up a valid lease, so its broker metadata is final
 
-	heard    map[int64]time.Time // last message from each replica's current incarnation
-	promised map[int64]Message   // promises for Epoch
-	since    time.Time           // start of the phase
-	asked    time.Time           // when promises were last requested, or Pending notified
-	wanted   int64               // replica that an operator requested for Epoch
-	unclean  bool                // the request allows an unclean election
-	failed   map[int64]bool      // resigned or failed promotion, and has not restarted, rejoined or served since
-	begun    time.Time
-	lost     int64             // highest epoch above Epoch that a replica reported, or 0
-	behind   bool              // lost is set because First lacks records at the first election
-	roll     map[int64]Message // registrations collected by the roll call
+	heard       map[int64]time.Time // last message from each replica's current incarnation
+	promised    map[int64]Message   // promises for Epoch
+	since       time.Time           // start of the phase
+	asked       time.Time           // when promises were last requested, or Pending notified
+	requestedID int64               // replica that an operator requested for Epoch
+	unclean     bool                // the request allows an unclean election
+	failed      map[int64]bool      // resigned or failed promotion, and has not restarted, rejoined or served since
+	begun       time.Time
+	lost        int64             // highest epoch above Epoch that a replica reported, or 0
+	behind      bool              // lost is set because First lacks records at the first election
+	roll        map[int64]Message // registrations collected by the roll call
 }
 
 // ErrBadState reports that the stored state of a controller or replica is invalid.
@@ -150,7 +150,7 @@ type Output struct {
 func NewController(now time.Time, cfg ControllerConfig, state *ControllerState) (*Controller, error) {
 	c := &Controller{
 		cfg: cfg.withDefaults(), state: ControllerState{Master: NoReplica, Pending: NoReplica},
-		leaseFrom: now, since: now, begun: now, wanted: NoReplica,
+		leaseFrom: now, since: now, begun: now, requestedID: NoReplica,
 		heard: make(map[int64]time.Time), promised: make(map[int64]Message), failed: make(map[int64]bool),
 		roll: make(map[int64]Message),
 	}
@@ -439,7 +439,7 @@ func (c *Controller) elect(now time.Time, out *Output) {
 	c.state.Pending = NoReplica
 	clear(c.promised)
 	c.state.PendingUnclean = false
-	c.wanted, c.unclean = NoReplica, false
+	c.requestedID, c.unclean = NoReplica, false
 	c.since, c.asked = now, time.Time{}
 	c.store(out)
 }
@@ -462,7 +462,7 @@ func (c *Controller) advance(now time.Time, out *Output) {
 
 // vote requests promises, and chooses a candidate once it has enough.
 func (c *Controller) vote(now time.Time, out *Output) {
-	if c.unclean && !c.responsive(now, c.wanted) {
+	if c.unclean && !c.responsive(now, c.requestedID) {
 		c.elect(now, out) // the request lapses; start a normal election
 	}
 	best, waiting := c.best(now)
@@ -485,7 +485,7 @@ func (c *Controller) vote(now time.Time, out *Output) {
 	}
 	c.asked = now
 	for _, e := range c.state.Replicas {
-		if _, done := c.promised[e.ID]; !done && (c.canBeElected(e.ID) || c.unclean && e.ID == c.wanted) {
+		if _, done := c.promised[e.ID]; !done && (c.canBeElected(e.ID) || c.unclean && e.ID == c.requestedID) {
 			out.Send = append(out.Send, Message{Kind: MessagePromise, From: NoReplica, To: e.ID, Incarnation: e.Incarnation, Epoch: c.state.Epoch})
 		}
 	}
@@ -496,10 +496,10 @@ func (c *Controller) vote(now time.Time, out *Output) {
 func (c *Controller) best(now time.Time) (best int64, waiting bool) {
 	best = NoReplica
 	if c.unclean {
-		if _, done := c.promised[c.wanted]; !done {
+		if _, done := c.promised[c.requestedID]; !done {
 			return NoReplica, true
 		}
-		return c.wanted, false
+		return c.requestedID, false
 	}
 	for _, e := range c.state.Replicas {
 		if !c.canBeElected(e.ID) {
@@ -513,8 +513,8 @@ func (c *Controller) best(now time.Time) (best int64, waiting bool) {
 			best = e.ID
 		}
 	}
-	if _, done := c.promised[c.wanted]; done && c.canBeElected(c.wanted) {
-		return c.wanted, false
+	if _, done := c.promised[c.requestedID]; done && c.canBeElected(c.requestedID) {
+		return c.requestedID, false
 	}
 	return best, waiting
 }

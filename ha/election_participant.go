@@ -377,7 +377,8 @@ func (p *Participant) exchange(ctx context.Context, conn net.Conn) error {
 		for {
 			// The controller responds to each renewal, so this timeout means that it is
 			// unreachable.
-			err := conn.SetReadDeadline(time.Now().Add(2 * p.cfg.Replica.Lease))
+			idleTimeout := 2 * p.cfg.Replica.Lease
+			err := conn.SetReadDeadline(time.Now().Add(idleTimeout))
 			var m Message
 			if err == nil {
 				m, err = ReadMessage(in)

@@ -31,7 +31,7 @@ type Replica struct {
 	master                int64  // the master that a slave follows
 	addr                  string // that master's address
 	reported              bool   // as RoleNone, it has reported its log for epoch
-	resigned              int64  // the last epoch that it resigned from
+	resignedEpoch         int64  // the last epoch that it resigned from
 	step                  Do     // current promotion step; DoServe while the confirmation is in flight
 	former                string // the old master's address, in a planned handover
 	lease                 time.Time
@@ -275,7 +275,7 @@ func (r *Replica) Tick(now time.Time) Ready {
 	case r.role == RolePromoting && r.step == DoServe:
 		out.Send = append(out.Send, r.confirmation(now))
 	default:
-		if r.role == RoleNone && r.resigned > 0 && r.resigned == r.epoch {
+		if r.role == RoleNone && r.resignedEpoch > 0 && r.resignedEpoch == r.epoch {
 			out.Send = append(out.Send, r.resignation()) // the first one may have been lost
 		}
 		out.Send = append(out.Send, r.renewal(now))
@@ -328,7 +328,7 @@ func (r *Replica) Resign(time.Time) Ready {
 		return out
 	}
 	r.drop(&out)
-	r.resigned = r.epoch
+	r.resignedEpoch = r.epoch
 	out.Send = append(out.Send, r.resignation())
 	return out
 }
@@ -340,7 +340,7 @@ func (r *Replica) Resign(time.Time) Ready {
 func (r *Replica) Halt() Ready {
 	var out Ready
 	if r.role == RoleMaster || r.role == RolePromoting {
-		r.resigned = r.epoch
+		r.resignedEpoch = r.epoch
 		out.Send = append(out.Send, r.resignation())
 	}
 	r.drop(&out)
@@ -602,7 +602,7 @@ func (r *Replica) registration() Message {
 
 func (r *Replica) resignation() Message {
 	m := r.message(MessageResigned)
-	m.Epoch = r.resigned
+	m.Epoch = r.resignedEpoch
 	return m
 }
 

@@ -68,7 +68,7 @@ func (c *Controller) designate(now time.Time, m Message, out *Output) {
 		return
 	}
 	c.elect(now, out)
-	c.wanted, c.unclean = m.ID, !clean
+	c.requestedID, c.unclean = m.ID, !clean
 	delete(c.failed, m.ID) // the operator's request overrides the failure
 	c.respond(out, m, "")
 	c.advance(now, out)
@@ -84,8 +84,8 @@ func (c *Controller) withdraw(now time.Time, m Message, out *Output) {
 	case c.state.Epoch != m.Epoch: // the request has lapsed
 	case c.state.PendingUnclean && c.state.Pending == m.ID:
 		c.elect(now, out)
-	case c.wanted == m.ID:
-		c.wanted, c.unclean = NoReplica, false
+	case c.requestedID == m.ID:
+		c.requestedID, c.unclean = NoReplica, false
 	}
 	c.respond(out, m, "")
 	c.advance(now, out)

@@ -121,7 +121,7 @@ func (c *Controller) adopt(now time.Time, m Message, out *Output) {
 	c.state.SetEpoch++
 	c.leaseFrom, c.leaseOver = now, false // a master from the lost state may hold a lease
 	c.elect(now, out)
-	c.wanted, c.unclean = m.ID, true
+	c.requestedID, c.unclean = m.ID, true
 	c.respond(out, m, "")
 	c.advance(now, out)
 }

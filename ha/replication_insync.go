@@ -405,7 +405,7 @@ func (s *InSync) Deadline() time.Time {
 		}
 	}
 	if s.joining != nil {
-		sooner(s.joining.since.Add(2 * s.cfg.JoinWithin))
+		sooner(s.joining.since.Add(s.joinTimeout()))
 	}
 	if s.asked != nil {
 		return at
@@ -469,7 +469,8 @@ func (s *InSync) Refused(base int64) {
 	s.refused = true
 	for _, m := range s.asked.Set {
 		if f := s.slave(m.ID); f != nil && !has(s.set, m.ID) {
-			f.notBefore = s.looked.Add(2 * s.cfg.JoinWithin)
+			backOff := 2 * s.cfg.JoinWithin
+			f.notBefore = s.looked.Add(backOff)
 		}
 	}
 }
@@ -619,7 +620,7 @@ func (s *InSync) review(now time.Time) {
 			break
 		}
 		s.set = s.asked.Set
-		s.setEpoch = s.setEpoch + 1
+		s.setEpoch++
 		s.asked = nil
 		s.recount()
 	}
@@ -702,7 +703,7 @@ func (s *InSync) advanceJoin(now time.Time) {
 	j := s.joining
 	f := s.slave(j.member.ID)
 	switch {
-	case f == nil || f.conn == 0 || f.incarnation != j.member.Incarnation || now.Sub(j.since) >= 2*s.cfg.JoinWithin:
+	case f == nil || f.conn == 0 || f.incarnation != j.member.Incarnation || now.Sub(j.since) >= s.joinTimeout():
 		// No request was sent, so no stored set can contain the slave.
 		s.joining = nil
 		s.recount()
@@ -770,3 +771,6 @@ func sorted(set []Member) []Member {
 	slices.SortFunc(set, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	return set
 }
+
+// joinTimeout limits how long appends wait for a slave that joins the set.
+func (s *InSync) joinTimeout() time.Duration { return 2 * s.cfg.JoinWithin }

@@ -224,7 +224,7 @@ func (s *Slaves) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup
 	}
 }
 
-func (s *Slaves) admit() bool {
+func (s *Slaves) admit() (admitted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conns == maxConns || s.closed {

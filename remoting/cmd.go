@@ -224,7 +224,7 @@ func (c *command[Q, R]) serve(ctx context.Context, srv protocol.Handler, at site
 			c.onFailure(f)
 		}
 		if kind == failed && !req.fromPocketMQ() {
-			f.Remark = advice.WithoutGo(f.Remark)
+			f.Remark = advice.ReplaceGoNames(f.Remark)
 		}
 	}
 	if r != nil && kind != failed {

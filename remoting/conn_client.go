@@ -98,7 +98,7 @@ func (c *client) Alive() bool {
 }
 
 // request serves a request of the server.
-func (c *client) request(f *Frame, _ *lease) bool {
+func (c *client) request(f *Frame, _ *lease) (keepReading bool) {
 	cmd := c.commands.incoming(f, toClient)
 	switch {
 	case f.Code == int32(codeOurs):

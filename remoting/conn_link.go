@@ -61,7 +61,7 @@ type link struct {
 	in             *bufio.Reader
 	strictDeadline bool          // a read timeout counts even if the link was not idle for long
 	large          *lease        // of the large frame that is being read
-	deferred       int           // deferred frames, which are written before the next read
+	deferredFrames int           // deferred frames, which are written before the next read
 	loneCall       bool          // no other call was pending when the last response arrived
 	respondedAt    time.Duration // when that response arrived, since begun
 	inTurn         int           // frames since the reader last yielded
@@ -85,14 +85,14 @@ type link struct {
 	closeAfterWrite bool          // the link ends once out is written
 	closeBy         time.Time     // deadline for that; set with last
 	out             []byte        // frames that wait to be written
-	added           int           // number of frames in out
+	outFrames       int           // number of frames in out
 	single          int           // writes in a row that had one frame each
 	spare           []byte        // for the next out
 	writing         int           // bytes that are being written
 	since           time.Time     // when that began
 	room            chan struct{} // closed and replaced when out is taken; nil without waiters
-	blocked         int           // bytes that wait for room
-	charged         int           // the part of these bytes that backlog counts
+	blockedBytes    int           // bytes that wait for room
+	chargedBytes    int           // the part of these bytes that backlog counts
 	opaque          int32         // of our last request
 	greeting        Fields        // goes out with the first request; nil afterwards
 	waiting         map[int32]chan *Frame

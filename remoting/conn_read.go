@@ -242,12 +242,12 @@ func (l *link) peek(n int) ([]byte, error) {
 type idleReader struct{ l *link }
 
 func (r idleReader) Read(b []byte) (int, error) {
-	if r.l.deferred > 0 {
+	if r.l.deferredFrames > 0 {
 		r.l.flush()
-		if r.l.deferred > 1 {
+		if r.l.deferredFrames > 1 {
 			runtime.Gosched() // a fast sender must not monopolize a processor
 		}
-		r.l.deferred = 0
+		r.l.deferredFrames = 0
 	}
 	for {
 		n, err := r.l.stream.Read(b)

@@ -40,7 +40,7 @@ func (r *readRight) free() {
 func (r *readRight) again() bool { return r.state.CompareAndSwap(rightFree, rightHeld) }
 
 // borrow takes the right for a caller if it is free.
-func (r *readRight) borrow() bool {
+func (r *readRight) borrow() (borrowed bool) {
 	if r.state.Load() != rightFree || !r.state.CompareAndSwap(rightFree, rightLent) {
 		return false
 	}

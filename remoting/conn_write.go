@@ -34,7 +34,7 @@ func (l *link) roomLocked(ctx context.Context, size int, made *reservation) erro
 			l.room = make(chan struct{})
 		}
 		room := l.room
-		l.blocked += size
+		l.blockedBytes += size
 		much := l.countLocked()
 		l.mu.Unlock()
 		made.Release()
@@ -50,7 +50,7 @@ func (l *link) roomLocked(ctx context.Context, size int, made *reservation) erro
 			err = ctx.Err()
 		}
 		l.mu.Lock()
-		l.blocked -= size
+		l.blockedBytes -= size
 		if err != nil {
 			l.countLocked()
 			return err
@@ -104,12 +104,12 @@ func (l *link) addLocked(f *Frame, size int, later bool) (err error) {
 	var mine []byte // to be written by this goroutine
 	signal := false
 	if err == nil {
-		l.added++
+		l.outFrames++
 		switch {
 		case l.writing > 0: // the current writer checks again
 			l.single = 0
 		case later && len(l.out) <= maxSpare:
-		case l.direct != nil && l.single >= writeAlone && l.added == 1:
+		case l.direct != nil && l.single >= writeAlone && l.outFrames == 1:
 			mine = l.takeLocked()
 		default:
 			signal = true
@@ -145,13 +145,13 @@ func (l *link) countLocked() bool {
 	}
 	waits := 0
 	if !l.closed {
-		waits = max(0, len(l.out)+l.writing+l.blocked-freeBacklog)
+		waits = max(0, len(l.out)+l.writing+l.blockedBytes-freeBacklog)
 	}
-	more := waits - l.charged
+	more := waits - l.chargedBytes
 	if more == 0 {
 		return false
 	}
-	l.charged = waits
+	l.chargedBytes = waits
 	return l.backlog.add(more)
 }
 
@@ -159,12 +159,12 @@ func (l *link) countLocked() bool {
 func (l *link) takeLocked() []byte {
 	b := l.out
 	l.out, l.spare = l.spare, nil
-	if l.added == 1 {
+	if l.outFrames == 1 {
 		l.single++
 	} else {
 		l.single = 0
 	}
-	l.added = 0
+	l.outFrames = 0
 	l.writing, l.since = len(b), time.Now()
 	if l.room != nil {
 		close(l.room)
@@ -179,7 +179,7 @@ func (l *link) wroteLocked(b []byte, n int) (more bool) {
 	l.writing = 0
 	if rest := b[n:]; len(rest) > 0 && !l.closed && !l.writeFailed.Load() {
 		l.out = append(rest, l.out...)
-		l.added++
+		l.outFrames++
 	} else if cap(b) <= maxSpare {
 		l.spare = b[:0]
 	} else if cap(b) <= maxPooled {

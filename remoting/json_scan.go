@@ -41,7 +41,7 @@ func (c *scanner) peek() byte {
 }
 
 // accept consumes b if it is the next byte.
-func (c *scanner) accept(b byte) bool {
+func (c *scanner) accept(b byte) (found bool) {
 	if c.peek() != b || c.i >= len(c.s) {
 		return false
 	}

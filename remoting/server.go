@@ -70,7 +70,7 @@ type listener struct {
 	mu       sync.Mutex // guards what follows
 	closed   bool
 	sessions map[*session]struct{}
-	evicted  int // evicted sessions that have not ended yet
+	evicting int // evicted sessions that have not ended yet
 }
 
 var _ protocol.Listener = (*listener)(nil)
@@ -183,7 +183,7 @@ func (l *listener) accept() {
 func (l *listener) conns() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.sessions) - l.evicted
+	return len(l.sessions) - l.evicting
 }
 
 // open begins a session.
@@ -230,7 +230,7 @@ func (l *listener) evict() bool {
 			if silent == nil || s.link.begun.Before(silent.link.begun) {
 				silent = s
 			}
-		case silent == nil && !s.bound.Load():
+		case silent == nil && !s.pinned.Load():
 			if has := s.idle(); has >= evictRest && has > rest {
 				idle, rest = s, has
 			}
@@ -242,7 +242,7 @@ func (l *listener) evict() bool {
 	}
 	if gone != nil {
 		gone.evicted = true
-		l.evicted++
+		l.evicting++
 	}
 	l.mu.Unlock()
 	if gone == nil {
@@ -257,13 +257,13 @@ var errEvicted = errors.New("too many connections")
 
 // cutSlowest ends the session with the longest-running write among those whose backlog
 // exceeds freeBacklog.
-func (l *listener) cutSlowest() bool {
+func (l *listener) cutSlowest() (found bool) {
 	var slowest *link
 	var since time.Time
 	l.mu.Lock()
 	for s := range l.sessions {
 		s.link.mu.Lock()
-		if s.link.charged > 0 && s.link.writing > 0 && (slowest == nil || s.link.since.Before(since)) {
+		if s.link.chargedBytes > 0 && s.link.writing > 0 && (slowest == nil || s.link.since.Before(since)) {
 			slowest, since = s.link, s.link.since
 		}
 		s.link.mu.Unlock()

@@ -401,7 +401,7 @@ func TestConnectionLimitEvictsUnusedConnection(t *testing.T) {
 		}
 		synctest.Wait()
 		assert.Empty(t, lis.openSessions())
-		assert.Zero(t, lis.evicted)
+		assert.Zero(t, lis.evicting)
 		require.NoError(t, errors.Join(lis.Close(), silent.Close(), half.Close()))
 	})
 }
@@ -490,7 +490,7 @@ func TestConnectionLimitEvictsLongestIdleConnection(t *testing.T) {
 		}
 		synctest.Wait()
 		assert.Empty(t, lis.openSessions())
-		assert.Zero(t, lis.evicted)
+		assert.Zero(t, lis.evicting)
 		require.NoError(t, lis.Close())
 	})
 }

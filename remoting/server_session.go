@@ -37,7 +37,7 @@ type session struct {
 	connected   bool             // there is an srv; owned by the reader goroutine
 	misdirected bool             // the first request was for a server that is not here; owned by the reader goroutine
 	evicted     bool             // guarded by l.mu
-	bound       atomic.Bool      // a pinsConn command has arrived
+	pinned      atomic.Bool      // a pinsConn command has arrived
 	grpc        *listen.Activity // of a gRPC connection; set before link.gotFrame
 	at          site
 	serial      *serialQueue
@@ -98,7 +98,7 @@ func (s *session) charge(size int) (*lease, error) {
 
 // request serves or schedules a request. It reports false if another goroutine has
 // taken over reading.
-func (s *session) request(f *Frame, taken *lease) bool {
+func (s *session) request(f *Frame, taken *lease) (keepReading bool) {
 	if s.link.closing.Load() || s.refuseMisdirected(f) { // a closing link cannot send a response
 		taken.release()
 		return true
@@ -130,7 +130,7 @@ func (s *session) request(f *Frame, taken *lease) bool {
 		return true
 	}
 	if cmd.has(pinsConn) {
-		s.bound.Store(true)
+		s.pinned.Store(true)
 	}
 	if cmd.has(directCall) {
 		s.offerDirect()
@@ -328,7 +328,7 @@ func (s *session) end() {
 	s.l.mu.Lock()
 	delete(s.l.sessions, s)
 	if s.evicted {
-		s.l.evicted--
+		s.l.evicting--
 	}
 	s.l.mu.Unlock()
 }
@@ -395,6 +395,6 @@ func (s *session) serveInline(t task) bool {
 		return false
 	}
 	s.inline.took(time.Since(begun))
-	s.link.deferred++
+	s.link.deferredFrames++
 	return true
 }

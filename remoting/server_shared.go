@@ -149,7 +149,7 @@ func (s *sharedSession) begin() error {
 }
 
 // request is session.request, after joining the request's server if that is new to the session.
-func (s *sharedSession) request(f *Frame, taken *lease) bool {
+func (s *sharedSession) request(f *Frame, taken *lease) (keepReading bool) {
 	if cmd := s.l.commands.incoming(f, s.l.kind&^s.kinds); cmd != nil && (s.refuseMisdirected(f) || !s.join(cmd, f)) {
 		taken.release()
 		return true

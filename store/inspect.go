@@ -482,7 +482,7 @@ func (in *inspector) check(ctx context.Context) error {
 	if errors.Is(err, keyindex.ErrCorrupt) {
 		f.Kind, f.Path, f.Text = FindingIndex, s.index.Dir, fmt.Sprintf("the key index does not match the log: %v", err)
 	}
-	if in.dataDir.marked < cp.synced {
+	if in.dataDir.markedPosition < cp.synced {
 		f.Remedy = syncedRemedy
 	}
 	in.find(f)

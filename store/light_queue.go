@@ -75,7 +75,7 @@ func (a *appender) assignLightLocked(b *Batch) {
 		binary.BigEndian.PutUint32(rec, uint32(len(rec)))
 		binary.BigEndian.PutUint16(rec[r.size-properties-2:], uint16(properties+added))
 		r.size = len(rec)
-		b.bytes = b.bytes + added
+		b.bytes += added
 		targets = targets[r.light:]
 	}
 }

@@ -34,12 +34,12 @@ const noQueue = math.MaxUint32
 
 // lostRecord is the content of a lost entry.
 type lostRecord struct {
-	position  int64
-	storeTime int64 // milliseconds; not later than that of any following record
-	salvaged  int64 // milliseconds
-	known     bool  // key and offset are known
-	key       consumequeue.Key
-	offset    int64
+	position   int64
+	storeTime  int64 // milliseconds; not later than that of any following record
+	salvagedAt int64 // milliseconds
+	known      bool  // key and offset are known
+	key        consumequeue.Key
+	offset     int64
 }
 
 // size returns the minimum length of its record.
@@ -58,7 +58,7 @@ func (l *lostRecord) appendTo(dst []byte, size int) []byte {
 	dst = be.AppendUint32(dst, commitlog.MagicLost)
 	dst = be.AppendUint64(dst, uint64(l.position))
 	dst = be.AppendUint64(dst, uint64(l.storeTime))
-	dst = be.AppendUint64(dst, uint64(l.salvaged))
+	dst = be.AppendUint64(dst, uint64(l.salvagedAt))
 	if l.known {
 		dst = be.AppendUint64(dst, uint64(l.offset))
 		dst = be.AppendUint32(dst, uint32(l.key.ID))
@@ -81,12 +81,12 @@ func parseLost(rec []byte) (l lostRecord, ok bool) {
 	}
 	be := binary.BigEndian
 	l = lostRecord{
-		position:  int64(be.Uint64(rec[8:])),
-		storeTime: int64(be.Uint64(rec[16:])),
-		salvaged:  int64(be.Uint64(rec[24:])),
+		position:   int64(be.Uint64(rec[8:])),
+		storeTime:  int64(be.Uint64(rec[16:])),
+		salvagedAt: int64(be.Uint64(rec[24:])),
 	}
 	id, topic := be.Uint32(rec[40:]), int(be.Uint16(rec[44:]))
-	if l.position < 1 || l.storeTime < 0 || l.salvaged < 0 || topic > len(rec)-commitlog.LostFixed {
+	if l.position < 1 || l.storeTime < 0 || l.salvagedAt < 0 || topic > len(rec)-commitlog.LostFixed {
 		return lostRecord{}, false
 	}
 	if id == noQueue {

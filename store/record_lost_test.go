@@ -13,8 +13,8 @@ import (
 func TestLostRecordIsReadBackWhateverItsLength(t *testing.T) {
 	for _, want := range []lostRecord{
 		{position: 1},
-		{position: 1 << 40, storeTime: 1700000000000, salvaged: 1700000000001},
-		{position: 7, storeTime: 5, salvaged: 6, known: true, key: consumequeue.Key{Topic: "orders", ID: 3}, offset: 1 << 33},
+		{position: 1 << 40, storeTime: 1700000000000, salvagedAt: 1700000000001},
+		{position: 7, storeTime: 5, salvagedAt: 6, known: true, key: consumequeue.Key{Topic: "orders", ID: 3}, offset: 1 << 33},
 		{position: 7, known: true, key: consumequeue.Key{Topic: "", ID: 0}},
 	} {
 		for more := range 200 {

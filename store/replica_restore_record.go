@@ -31,7 +31,7 @@ func (s *Store) LostEntry(position int64) ([]byte, error) {
 	if position < at.Min || position > at.Dispatched {
 		return nil, s.reader.recordError(position, ErrNoRecord)
 	}
-	l := lostRecord{position: position, salvaged: nowMillis()}
+	l := lostRecord{position: position, salvagedAt: nowMillis()}
 	for before := position - 1; before >= at.Min; before-- {
 		if stored, ok := s.LoggedAt(before); ok {
 			l.storeTime = stored.UnixMilli()

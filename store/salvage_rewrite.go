@@ -279,7 +279,7 @@ func (w *rewriter) appendLost(dst []byte, first, next, room, time int64) []byte 
 		return dst
 	}
 	entry := func(position int64) lostRecord {
-		l := lostRecord{position: position, storeTime: time, salvaged: w.now}
+		l := lostRecord{position: position, storeTime: time, salvagedAt: w.now}
 		if p, known := w.places[position]; known {
 			l.known = true
 			l.key = p.key

@@ -49,7 +49,7 @@ type scannedFile struct {
 	unread  int   // bytes that failed to read
 
 	firstTime, lastTime int64 // store times of its records, milliseconds; 0 without one
-	salvaged            int64 // time of its newest lost entry, milliseconds
+	salvagedAt          int64 // time of its newest lost entry, milliseconds
 	endTime             int64 // store time of the last entry up to its end
 	others              int64 // entries that are no messages, such as the deletion of a topic
 }
@@ -164,7 +164,7 @@ func (f *scannedFile) count(place slot, rec []byte) {
 	if place.kind == slotLost {
 		f.lost++
 		if l, ok := parseLost(rec); ok {
-			f.salvaged = max(f.salvaged, l.salvaged)
+			f.salvagedAt = max(f.salvagedAt, l.salvagedAt)
 		}
 		return
 	}
@@ -214,13 +214,13 @@ func readPages(r io.ReaderAt, size int64) (data []byte, unread int) {
 // dataDir is a read-only view of a data directory: its identity, checkpoint, log files and headers, and the first
 // problem that Open would find.
 type dataDir struct {
-	dir        string
-	identity   identity
-	checkpoint *checkpoint   // nil: there is no usable one
-	log        commitlog.Log // only for its directory, its origin and List
-	marked     int64         // the position in commitlog/synced, or 0
-	beginning  beginning
-	recovery   commitlog.Recovery // examined
+	dir            string
+	identity       identity
+	checkpoint     *checkpoint   // nil: there is no usable one
+	log            commitlog.Log // only for its directory, its origin and List
+	markedPosition int64         // the position in commitlog/synced, or 0
+	beginning      beginning
+	recovery       commitlog.Recovery // examined
 }
 
 func lookAt(dir string) (*dataDir, error) {
@@ -251,7 +251,7 @@ func (f *dataDir) examine() error {
 	if err != nil {
 		return fmt.Errorf("store: read %s: %w", commitlog.FirstName, err)
 	}
-	f.beginning, f.marked = at, synced.position.Load()
+	f.beginning, f.markedPosition = at, synced.position.Load()
 	if err := f.log.List(&r); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("store: list %s: %w", f.log.Dir, err)
 	}

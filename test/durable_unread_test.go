@@ -311,7 +311,7 @@ func TestAFullBrokerNamesWhatHoldsTheMostBytes(t *testing.T) {
 				}
 				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 				assert.Regexp(t, tc.want, err.Error())
-				assert.Contains(t, advice.WithoutGo(err.Error()), tc.command)
+				assert.Contains(t, advice.ReplaceGoNames(err.Error()), tc.command)
 				size := regexp.MustCompile(`about (\d+) KiB`).FindStringSubmatch(err.Error())
 				require.NotNil(t, size, "%v", err)
 				kib, _ := strconv.Atoi(size[1])

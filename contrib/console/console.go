@@ -316,7 +316,7 @@ func refuse(status int, format string, args ...any) error {
 }
 
 func fail(w http.ResponseWriter, err error) {
-	write(w, statusOf(err), map[string]string{"error": truncate.Message(advice.WithoutGo(err.Error()))})
+	write(w, statusOf(err), map[string]string{"error": truncate.Message(advice.ReplaceGoNames(err.Error()))})
 }
 
 func statusOf(err error) int {

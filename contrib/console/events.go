@@ -83,7 +83,7 @@ func isDetail(e pocketmq.Event) bool {
 // Record keeps e. Use it as ClusterConfig.OnEvent, or call it from there.
 func (l *Events) Record(e pocketmq.Event) {
 	v, text := reflect.Indirect(reflect.ValueOf(e)), sentence.Of(e)
-	text.English = advice.WithoutGo(text.English)
+	text.English = advice.ReplaceGoNames(text.English)
 	kept := event{
 		Time: e.Base().Time, Node: e.Base().Node, Type: v.Type().Name(), Text: text, Detail: isDetail(e),
 		Fields: make(map[string]string), subject: subjectOf(e, text.English),
@@ -285,7 +285,7 @@ func (c *Console) events(r *http.Request, language i18n.Catalog) (eventList, err
 		events = mergeRepeats(events)
 	}
 	for i := 0; i < len(events) && language != nil; i++ {
-		events[i].Text = i18n.Verbatim(truncate.To(advice.WithoutGo(events[i].Text.In(language)), 3*maxFieldRunes))
+		events[i].Text = i18n.Verbatim(truncate.To(advice.ReplaceGoNames(events[i].Text.In(language)), 3*maxFieldRunes))
 	}
 	words := strings.Fields(strings.ToLower(p.Get("text")))
 	events = slices.DeleteFunc(events, func(e event) bool {

@@ -27,7 +27,7 @@ func (c *Console) fastForward(ctx context.Context, _ *http.Request, q durationRe
 	stalled, err := c.cluster.FastForwardAndReport(ctx, d)
 	var warnings []string
 	for _, s := range stalled {
-		s.Reason = advice.WithoutGo(s.Reason)
+		s.Reason = advice.ReplaceGoNames(s.Reason)
 		resp.Stalled = append(resp.Stalled, stalledGroup(s))
 		warnings = append(warnings, fmt.Sprintf("stopped waiting for consumer group %s: %s", s.Group, s.Reason))
 	}

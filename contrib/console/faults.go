@@ -107,7 +107,7 @@ type faultList struct {
 // unmatched warns of the names in faults and link rules that have matched no node.
 func (c *Console) unmatched() (p partial) {
 	if err := c.cluster.CheckFaults(); err != nil {
-		p.Warning = "a fault had no effect: " + advice.WithoutGo(err.Error())
+		p.Warning = "a fault had no effect: " + advice.ReplaceGoNames(err.Error())
 	}
 	return p
 }

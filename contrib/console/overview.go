@@ -174,12 +174,12 @@ func (c *Console) overview(ctx context.Context, _ *http.Request) (overview, erro
 			}
 			s.OutByBroker[m.Name] += g.Out.Messages
 			s.Name = g.Group
-			s.Out = s.Out + g.Out.Messages
-			s.Lag = s.Lag + g.Lag
-			s.InFlight = s.InFlight + g.InFlight
-			s.Retries = s.Retries + g.Retries
-			s.DeadLetters = s.DeadLetters + g.DeadLetters
-			s.Acked = s.Acked + g.Acked
+			s.Out += g.Out.Messages
+			s.Lag += g.Lag
+			s.InFlight += g.InFlight
+			s.Retries += g.Retries
+			s.DeadLetters += g.DeadLetters
+			s.Acked += g.Acked
 			groups[g.Group] = s
 		}
 	}
@@ -251,9 +251,9 @@ func (c *Console) describe(b *pocketmq.Broker, m pocketmq.BrokerMetrics) broker 
 	switch {
 	case !m.Running:
 	case st.Role == pocketmq.RoleMaster:
-		d.Role, d.Problem, d.Scheduled = "master", advice.WithoutGo(st.Reason), m.PendingDelayed+int64(st.PendingTimers)
+		d.Role, d.Problem, d.Scheduled = "master", advice.ReplaceGoNames(st.Reason), m.PendingDelayed+int64(st.PendingTimers)
 	case st.Master.Err != nil:
-		d.Role, d.Problem = "slave", advice.WithoutGo(st.Master.Err.Error())
+		d.Role, d.Problem = "slave", advice.ReplaceGoNames(st.Master.Err.Error())
 	default:
 		d.Role = "slave"
 	}

@@ -43,9 +43,9 @@ func (c *Console) missing() (p partial) {
 // accept turns err into a warning if some results came with it, or if missing has explained it.
 func (p *partial) accept(results int, err error) error {
 	if p.Warning != "" && errors.Is(err, pocketmq.ErrUnreachable) {
-		p.Warning, err = p.Warning+"; "+advice.WithoutGo(err.Error()), nil
+		p.Warning, err = p.Warning+"; "+advice.ReplaceGoNames(err.Error()), nil
 	} else if err != nil && results > 0 {
-		p.Warning, err = advice.WithoutGo(err.Error()), nil
+		p.Warning, err = advice.ReplaceGoNames(err.Error()), nil
 	}
 	return err
 }

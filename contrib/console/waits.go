@@ -69,7 +69,7 @@ func (c *Console) readAll(ctx context.Context, r *http.Request, topic string) (m
 		} else {
 			msgs, err = testwait.Messages(ctx, c.cluster, topic, limit, func(check func() error) {
 				if err := check(); err != nil {
-					list.Warning = advice.WithoutGo(err.Error())
+					list.Warning = advice.ReplaceGoNames(err.Error())
 				}
 			})
 		}

@@ -33,7 +33,7 @@ func statusOf(err error) *pb.Status {
 	if err == nil {
 		return &pb.Status{Code: pb.Code_OK, Message: "OK"}
 	}
-	return &pb.Status{Code: codeOf(err), Message: strings.ToValidUTF8(truncate.To(advice.WithoutGo(err.Error()), maxStatusText), "?")}
+	return &pb.Status{Code: codeOf(err), Message: strings.ToValidUTF8(truncate.To(advice.ReplaceGoNames(err.Error()), maxStatusText), "?")}
 }
 
 func codeOf(err error) pb.Code {

@@ -81,13 +81,13 @@ func (d *delayService) close() error {
 // delayLog implements delay.Log.
 type delayLog struct {
 	*logstate.Log
-	configured int // levels
-	shifts     *fastforward.State
-	timers     *timer.State
+	configuredLevels int // levels
+	shifts           *fastforward.State
+	timers           *timer.State
 }
 
 func (l delayLog) Levels() int {
-	n := l.configured
+	n := l.configuredLevels
 	for q := range l.Storage.Store().Queues() {
 		if q.Topic == message.ScheduleTopic {
 			n = max(n, q.ID+1)

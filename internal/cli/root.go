@@ -107,7 +107,7 @@ func Run(ctx context.Context, env *command.Env, args []string) int {
 		code, hint = command.ExitUsage, fmt.Sprintf(" (see %s -h)", cmd.CommandPath())
 	}
 	if err != nil { // the text may come from a server
-		fmt.Fprintf(env.Err, "%s: %s%s\n", cmd.CommandPath(), format.Plain(truncate.Message(advice.WithoutGo(err.Error()))), hint)
+		fmt.Fprintf(env.Err, "%s: %s%s\n", cmd.CommandPath(), format.Plain(truncate.Message(advice.ReplaceGoNames(err.Error()))), hint)
 	}
 	return code
 }

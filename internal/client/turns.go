@@ -13,8 +13,8 @@ type turns struct {
 }
 
 type turn struct {
-	taken  chan struct{} // 1 slot
-	wanted int           // the holder and the waiters; guarded by turns.mu
+	taken chan struct{} // 1 slot
+	users int           // the holder and the waiters; guarded by turns.mu
 }
 
 // take waits for the turn until ctx ends. The holder calls give.
@@ -28,7 +28,7 @@ func (t *turns) take(ctx context.Context, addr string) (give func(), err error) 
 		}
 		t.m[addr] = w
 	}
-	w.wanted++
+	w.users++
 	t.mu.Unlock()
 	select {
 	case w.taken <- struct{}{}:
@@ -45,8 +45,8 @@ func (t *turns) take(ctx context.Context, addr string) (give func(), err error) 
 func (t *turns) leave(addr string, w *turn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	w.wanted--
-	if w.wanted == 0 {
+	w.users--
+	if w.users == 0 {
 		delete(t.m, addr)
 	}
 }

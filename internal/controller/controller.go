@@ -46,10 +46,10 @@ type Controller struct {
 	disk  store.Disk // paused with the controller
 	state stateFile
 
-	groupStarted atomic.Bool
-	saveErr      atomic.Pointer[error] // nil unless the last save failed
-	reported     int                   // unclean elections already reported; used by the server's goroutine
-	replaced     int64                 // the last MasterEpoch whose end was reported; likewise
+	groupStarted    atomic.Bool
+	saveErr         atomic.Pointer[error] // nil unless the last save failed
+	uncleanReported int                   // unclean elections already reported; used by the server's goroutine
+	replacedEpoch   int64                 // the last MasterEpoch whose end was reported; likewise
 
 	mu      sync.Mutex // guards the fields below
 	addr    string
@@ -97,7 +97,7 @@ func (c *Controller) Start(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("controller of %s: %w", c.cfg.Group, err)
 	}
-	c.reported = len(server.State().Losses)
+	c.uncleanReported = len(server.State().Losses)
 	in.tasks = node.NewTasks(context.WithoutCancel(ctx))
 	in.tasks.Go(func(ctx context.Context) {
 		if err := server.Serve(ctx, l); err != nil {
@@ -208,16 +208,16 @@ func (c *Controller) onEvent(e ha.ControllerEvent) {
 		return
 	}
 	c.saveErr.Store(nil)
-	if in := c.Running(); in != nil && c.GroupStarted() && s.Epoch > s.MasterEpoch && s.MasterEpoch > c.replaced {
-		c.replaced = s.MasterEpoch
+	if in := c.Running(); in != nil && c.GroupStarted() && s.Epoch > s.MasterEpoch && s.MasterEpoch > c.replacedEpoch {
+		c.replacedEpoch = s.MasterEpoch
 		c.cfg.ElectionStarted(s.Master, s.Epoch, !time.Now().Before(in.LeaseEnd()))
 	}
-	for _, l := range s.Losses[min(c.reported, len(s.Losses)):] {
+	for _, l := range s.Losses[min(c.uncleanReported, len(s.Losses)):] {
 		log.Error("unclean election: the new master may lack acknowledged messages", "broker", node.BrokerName(c.cfg.Group, l.ID), "epoch", l.Epoch,
 			risk.Lost())
 		c.cfg.UncleanElection(l.ID, l.Epoch)
 	}
-	c.reported = len(s.Losses)
+	c.uncleanReported = len(s.Losses)
 	switch {
 	case e.Lost <= 0:
 		log.Info("controller state stored",

@@ -74,7 +74,7 @@ func parse(text string) func(netip.Addr) bool {
 }
 
 // parseOctet marks the values of "*", "7", "1-20" or "{1,5}".
-func parseOctet(text string, allowed *[256]bool) bool {
+func parseOctet(text string, allowed *[256]bool) (valid bool) {
 	if text == "*" {
 		text = "0-255"
 	}

@@ -58,8 +58,10 @@ type joinHost interface {
 	recentGroups() map[string]bool
 }
 
-// item is one thing to copy: the attributes of a topic, or as the zero value the settings of consumer groups.
+// item is one thing to copy: the attributes of a topic, or the settings of consumer groups.
 type item struct{ topic, incarnation string }
+
+func groupSettings() item { return item{} }
 
 func itemOf(c protocol.TopicConfig) item { return item{c.Name, c.Incarnation} }
 
@@ -104,7 +106,7 @@ func (j *joiner) attempt(ctx context.Context) (again bool) {
 
 	err := j.copySettings(ctx, todo.Groups, topics)
 	result := copyResult{unread: len(j.missing), postponed: postponed, err: err}
-	todo.Groups = todo.Groups && len(j.uncopied(item{})) > 0
+	todo.Groups = todo.Groups && len(j.uncopied(groupSettings())) > 0
 	if result.complete() {
 		todo = pendingCopy{}
 	} else if ctx.Err() == nil && result.needsWarning(state.membership, time.Since(j.began)) {
@@ -226,7 +228,7 @@ func (j *joiner) uncopied(items ...item) []string {
 }
 
 func (j *joiner) mayHave(list brokerlist.List, group string, it item) bool {
-	if it == (item{}) {
+	if it == groupSettings() {
 		return !slices.Contains(j.cfg.NewGroups, group)
 	}
 	return list[group].MayHave(it.topic)
@@ -239,7 +241,7 @@ func (j *joiner) copySettings(ctx context.Context, withGroups bool, topics []pro
 		want.Topics, items = append(want.Topics, c.Name), append(items, itemOf(c))
 	}
 	if withGroups {
-		items = append(items, item{})
+		items = append(items, groupSettings())
 	}
 	missing, list := j.uncopied(items...), j.host.List()
 	remote, readErr := readSources(want, list, func(visit Visitor) error {
@@ -254,8 +256,8 @@ func (j *joiner) copySettings(ctx context.Context, withGroups bool, topics []pro
 	var groups []protocol.GroupConfig
 	read := make(map[item][]string)
 	if withGroups {
-		_, among := unread(item{})
-		groups, read[item{}] = groupsOf(among, j.host.recentGroups())
+		_, among := unread(groupSettings())
+		groups, read[groupSettings()] = groupsOf(among, j.host.recentGroups())
 	}
 	origins := make(map[string]brokerlist.Origin)
 	for _, c := range topics {

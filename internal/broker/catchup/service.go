@@ -201,7 +201,7 @@ func (s *Service) GroupsNotCopied() string {
 	if !s.joiner.remaining().Groups {
 		return ""
 	}
-	return strings.Join(s.joiner.uncopied(item{}), ";")
+	return strings.Join(s.joiner.uncopied(groupSettings()), ";")
 }
 
 // BackupFiles returns, by name, what a backup of the broker needs in Config.RestoredDir.

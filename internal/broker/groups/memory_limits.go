@@ -47,11 +47,11 @@ func subscriptionBytes(s *protocol.Subscription) int {
 func (g *Registry) chargeLocked(s *session, more int) bool {
 	beyond := func(bytes int) int { return max(0, bytes-g.limits.own) }
 	charge := beyond(s.bytes+more) - beyond(s.bytes)
-	if more > 0 && (s.bytes+more > g.limits.session || charge > 0 && g.charged+charge > g.limits.shared) {
+	if more > 0 && (s.bytes+more > g.limits.session || charge > 0 && g.chargedBytes+charge > g.limits.shared) {
 		return false
 	}
 	s.bytes += more
-	g.charged += charge
+	g.chargedBytes += charge
 	return true
 }
 

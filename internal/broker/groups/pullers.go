@@ -109,7 +109,7 @@ func (p *Pullers) Forget(group, topic string, queue int, session uint64) bool {
 	return p.removeLocked(at, session)
 }
 
-func (p *Pullers) removeLocked(at pulled, session uint64) bool {
+func (p *Pullers) removeLocked(at pulled, session uint64) (removed bool) {
 	sessions := p.byQueue[at]
 	if _, ok := sessions[session]; !ok {
 		return false

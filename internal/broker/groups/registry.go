@@ -82,11 +82,11 @@ type Registry struct {
 	limits   limits
 	unknown  group // never written; see groupLocked
 
-	mu        sync.RWMutex // guards everything below; a leaf, no callback runs under it
-	consumers map[string]*group
-	sessions  map[uint64]*session
-	order     uint64 // of the newest session
-	charged   int    // bytes of all sessions beyond limits.own of each
+	mu           sync.RWMutex // guards everything below; a leaf, no callback runs under it
+	consumers    map[string]*group
+	sessions     map[uint64]*session
+	order        uint64 // of the newest session
+	chargedBytes int    // bytes of all sessions beyond limits.own of each
 }
 
 // session is a connection that has sent a heartbeat.

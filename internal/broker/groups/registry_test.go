@@ -122,7 +122,7 @@ func checkInvariants(t *testing.T, g *Registry) {
 	for name, gr := range g.consumers {
 		require.Equal(t, told[name], gr.subscribedBytes, name)
 	}
-	require.Equal(t, charged, g.charged)
+	require.Equal(t, charged, g.chargedBytes)
 	require.LessOrEqual(t, charged, g.limits.shared)
 }
 

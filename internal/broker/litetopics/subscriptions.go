@@ -164,7 +164,8 @@ func (s *Service) plan(c *change, q *protocol.SyncLiteRequest) error {
 		}
 	}
 	for queue, rank := range wanted {
-		if s.claim(c, queue, rank) && q.Start != "" {
+		granted := s.claim(c, queue, rank)
+		if granted && q.Start != "" {
 			offset, err := s.start(q, queue)
 			c.moves[queue] = offset
 			if err != nil {
@@ -191,15 +192,15 @@ func (s *Service) release(c *change, queue string) bool {
 	i := slices.IndexFunc(claims, func(held subscribers.Claim) bool { return held.Key == c.client })
 	if i >= 0 {
 		c.ended = append(c.ended, claims[i])
-		c.own = c.own - 1
-		c.all = c.all - 1
+		c.own--
+		c.all--
 	}
 	return i >= 0
 }
 
 // claim plans a subscription, unless another client holds the queue. Ranks make all masters choose
 // the same holder, in whatever order the requests arrive. A repeated set has rank 0, and takes nothing over.
-func (s *Service) claim(c *change, queue string, rank int64) bool {
+func (s *Service) claim(c *change, queue string, rank int64) (granted bool) {
 	settings, claims := c.conn.Settings, s.Lite.Claims(c.client.Group, queue)
 	others := slices.DeleteFunc(claims, func(held subscribers.Claim) bool { return held.Key == c.client })
 	if settings.Exclusive && !settings.Wildcard && len(others) > 0 {

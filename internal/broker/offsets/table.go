@@ -164,7 +164,7 @@ func (t *Table) Advance(group, topic string, queue int, offset int64) bool {
 	return t.put(groupQueue{group, topic, queue}, offset, (*Table).raiseLocked)
 }
 
-func (t *Table) put(at groupQueue, offset int64, store func(*Table, groupQueue, *cell, int64) bool) bool {
+func (t *Table) put(at groupQueue, offset int64, store func(*Table, groupQueue, *cell, int64) bool) (stored bool) {
 	if at.queue < 0 || offset < 0 {
 		return false
 	}
@@ -201,7 +201,7 @@ func (t *Table) putKnown(at groupQueue, offset int64, store func(*Table, groupQu
 }
 
 // setLocked stores an offset. The read lock suffices.
-func (t *Table) setLocked(at groupQueue, c *cell, offset int64) bool {
+func (t *Table) setLocked(at groupQueue, c *cell, offset int64) (stored bool) {
 	if c.Swap(offset) != offset {
 		t.markUnsaved(at, c)
 	}
@@ -209,7 +209,7 @@ func (t *Table) setLocked(at groupQueue, c *cell, offset int64) bool {
 }
 
 // raiseLocked is setLocked unless a higher offset is stored. It allows concurrent stores.
-func (t *Table) raiseLocked(at groupQueue, c *cell, offset int64) bool {
+func (t *Table) raiseLocked(at groupQueue, c *cell, offset int64) (stored bool) {
 	for {
 		was := c.Load()
 		switch {

@@ -388,8 +388,8 @@ func (sel *selection) add(p *picked, e entry, v message.View) {
 		p.messages, sel.spareUsed = sel.spare[:0], true
 	}
 	p.messages = append(p.messages, chosen{e, v, sel.count})
-	sel.room = sel.room - 1
-	sel.bytes = sel.bytes - len(v)
+	sel.room--
+	sel.bytes -= len(v)
 	sel.count++
 }
 

@@ -37,7 +37,7 @@ func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (g
 	var open []entry
 	committed, _ := s.Log.Meta.Offsets.Query(group, r.Topic, r.QueueID)
 	s.State.view(k, func(q *queue) {
-		resumes := committed >= q.committed() || r.Offset > 0 && r.Offset == q.pulled || !s.Log.Replica.Role().Master
+		resumes := committed >= q.committed() || r.Offset > 0 && r.Offset == q.pulledTo || !s.Log.Replica.Role().Master
 		if popped = r.Offset >= 0 && r.Offset < q.next && resumes && !q.replayed; !popped {
 			return
 		}
@@ -76,7 +76,7 @@ func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (g
 			got.Status, got.Records, r.MaxBytes = store.GetFound, append(got.Records, v), r.MaxBytes-len(v)
 		}
 	}
-	s.State.view(k, func(q *queue) { q.pulled = got.Next })
+	s.State.view(k, func(q *queue) { q.pulledTo = got.Next })
 	return got, true, nil
 }
 

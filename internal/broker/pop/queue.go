@@ -29,7 +29,7 @@ type queue struct {
 	retries, lasts deadlineHeap
 
 	// What this broker has seen of the group's pulls since its last new pop; not logged.
-	pulled   int64 // where the last pull that Unfinished served has ended
+	pulledTo int64 // where the last pull that Unfinished served has ended
 	replayed bool  // see Service.Replayed
 
 	ordered bool // the last request for its messages was; not logged
@@ -88,7 +88,7 @@ func (q *queue) all() iter.Seq[entry] {
 func (q *queue) apply(c *change, position int64) {
 	acknowledged := c.acknowledges()
 	if c.next > q.next {
-		q.pulled, q.replayed = 0, false
+		q.pulledTo, q.replayed = 0, false
 	}
 	if c.next > 0 {
 		q.next = c.next

@@ -20,12 +20,12 @@ type State struct {
 	wake   chan struct{}                  // capacity 1: the worker has work sooner than it planned
 	wanted atomic.Pointer[store.Deletion] // what retention wants; nil = nothing
 
-	mu      sync.Mutex // guards the rest; taken before the locks of changed
-	queues  map[Key]*queue
-	topics  map[string]int // the number of queues of each, so that most deletions need no scan
-	scratch change
-	planned int64 // the worker wakes by this deadline unasked
-	spared  int64 // no dead letter is made before this time; see reconnectTime
+	mu            sync.Mutex // guards the rest; taken before the locks of changed
+	queues        map[Key]*queue
+	topics        map[string]int // the number of queues of each, so that most deletions need no scan
+	scratch       change
+	plannedWakeAt int64 // the worker wakes by this deadline unasked
+	sparedUntil   int64 // no dead letter is made before this time; see reconnectTime
 	// changed is called after each change of a queue, while the broker is master.
 	// committed is -1 if the queue was forgotten.
 	changed func(c *change, committed int64)
@@ -85,8 +85,8 @@ func (s *State) apply(c *change, position int64) {
 		}
 		q.apply(c, position)
 		committed = q.committed()
-		if e := q.earliest(true); e != nil && e.deadline < s.planned {
-			s.planned = e.deadline
+		if e := q.earliest(true); e != nil && e.deadline < s.plannedWakeAt {
+			s.plannedWakeAt = e.deadline
 			node.Signal(s.wake)
 		}
 	}
@@ -176,7 +176,7 @@ func (s *State) Release(wanted store.Deletion) {
 // Advance moves every deadline earlier by d. Receipts stay valid until their deadlines.
 func (s *State) Advance(d time.Duration) {
 	s.mu.Lock()
-	s.spared -= d.Milliseconds()
+	s.sparedUntil -= d.Milliseconds()
 	s.mu.Unlock()
 	s.each(func(k Key, q *queue) {
 		for i := range q.entries {
@@ -205,8 +205,8 @@ func (s *State) NextDue(now time.Time) (next time.Time) {
 
 // expiry returns when the receipt of an entry expires. Call it with mu held.
 func (s *State) expiry(e *entry) int64 {
-	if e.final() && !e.orphaned && s.spared-e.deadline < maxReconnect.Milliseconds() {
-		return max(e.deadline, s.spared)
+	if e.final() && !e.orphaned && s.sparedUntil-e.deadline < maxReconnect.Milliseconds() {
+		return max(e.deadline, s.sparedUntil)
 	}
 	return e.deadline
 }
@@ -219,7 +219,7 @@ func (s *State) accepts(e *entry, at int64) bool { return e.orphaned || s.expiry
 func (s *State) spare(until time.Time) {
 	s.each(func(_ Key, q *queue) {
 		if q.earliest(true) != nil {
-			s.spared = until.UnixMilli()
+			s.sparedUntil = until.UnixMilli()
 		}
 	})
 }
@@ -347,15 +347,15 @@ func (s *State) observe(changed func(c *change, committed int64)) {
 func (s *State) exhausted(now int64) (keys []Key, next int64, idle bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.planned = never
+	s.plannedWakeAt = never
 	for k, q := range s.queues {
 		switch e := q.earliest(true); {
 		case e == nil:
 		case s.expiry(e) <= now:
 			keys = append(keys, k)
 		default:
-			s.planned = min(s.planned, s.expiry(e))
+			s.plannedWakeAt = min(s.plannedWakeAt, s.expiry(e))
 		}
 	}
-	return keys, s.planned, len(s.queues) == 0
+	return keys, s.plannedWakeAt, len(s.queues) == 0
 }

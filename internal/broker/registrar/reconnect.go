@@ -61,7 +61,7 @@ func (r *Registrar) reconnectLoop(ctx context.Context, l *link) {
 func (r *Registrar) keepRegistered(ctx context.Context, l *link) error {
 	var ended chan struct{}
 	for ctx.Err() == nil && r.turn.LockContext(ctx) == nil {
-		if l.lost == ended {
+		if l.lost == ended { // no new session has replaced it
 			l.disconnect()
 			r.updateUnlisted()
 		}

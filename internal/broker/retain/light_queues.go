@@ -64,11 +64,11 @@ type lightScanner struct {
 	store       *store.Store
 	keptFrom    map[string]int64            // by light queue: the first offset that a reader keeps
 	known, next map[store.QueueID]queueScan // of the previous scanner, and of this one
-	budget      int                         // bytes
+	bytesToRead int
 }
 
 func (p *Policy) newLightScanner() *lightScanner {
-	s := &lightScanner{policy: p, store: p.Storage.Store(), budget: maxListingBytes}
+	s := &lightScanner{policy: p, store: p.Storage.Store(), bytesToRead: maxListingBytes}
 	s.keptFrom, s.next = make(map[string]int64), make(map[store.QueueID]queueScan)
 	if known := p.scans.Load(); known != nil {
 		s.known = *known
@@ -119,14 +119,14 @@ func (s *lightScanner) scan(q store.QueueID, stored store.Range, liteRead bool) 
 	if len(s.keptFrom) == 0 {
 		limit = maxKeptWithoutLightQueues
 	}
-	for scan.end < stored.Max && len(scan.kept) < limit && s.budget > 0 {
+	for scan.end < stored.Max && len(scan.kept) < limit && s.bytesToRead > 0 {
 		most := min(limit-len(scan.kept), 1024)
 		got, err := s.store.Get(store.GetRequest{Topic: q.Topic, QueueID: q.ID, Offset: scan.end, MaxMessages: most, MaxBytes: 1 << 20})
 		if err != nil || got.Next <= scan.end { // the rest is kept
 			break
 		}
 		for _, record := range got.Records {
-			s.budget -= len(record)
+			s.bytesToRead -= len(record)
 			m, named := keptMessageOf(record)
 			if s.keeps(m) && !(named && liteRead) {
 				scan.kept = append(scan.kept, m)

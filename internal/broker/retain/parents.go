@@ -46,7 +46,7 @@ type liteBacklog struct {
 // parentHolds returns the holds that the rules of lite topics cause in their parents.
 func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[string][]string) map[store.QueueID]store.Rule {
 	st, holds := p.Storage.Store(), make(map[store.QueueID]store.Rule)
-	l := lister{store: st, next: make(map[listingKey]listing), budget: maxListingBytes}
+	l := lister{store: st, next: make(map[listingKey]listing), bytesToRead: maxListingBytes}
 	if known := p.listings.Load(); known != nil {
 		l.known = *known
 	}
@@ -71,7 +71,7 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 				b.stored = max(stored.UnixMilli(), 0)
 				backlogs = append(backlogs, b)
 				oldest = min(oldest, b.stored)
-				held = held + b.end - b.from
+				held += b.end - b.from
 			}
 		}
 		if len(backlogs) == 0 {
@@ -82,7 +82,9 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			if err != nil {
 				from = 0
 			}
-			holds[store.QueueID{Topic: parent, ID: id}], span = store.Rule{From: from, SparseTo: from}, span+end-from
+			holdAll := store.Rule{From: from, SparseTo: from}
+			holds[store.QueueID{Topic: parent, ID: id}] = holdAll
+			span += end - from
 		}
 		// Without KeepUnconsumed, another group could lose the messages in a gap without a report.
 		if !p.Meta.KeepsUnconsumed() || held > maxListed || span <= held+held/4 {
@@ -102,7 +104,7 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 type lister struct {
 	store       *store.Store
 	known, next map[listingKey]listing // of the previous call of Rules, and of this one
-	budget      int                    // bytes
+	bytesToRead int
 }
 
 // offsets returns those of the backlogs by the parent's queue, unless some are still unknown.
@@ -130,8 +132,8 @@ func (l *lister) places(b liteBacklog) (places []inParent) {
 			break
 		}
 		for _, u := range units {
-			l.budget -= u.Size
-			if l.budget < 0 || u.Offset != next {
+			l.bytesToRead -= u.Size
+			if l.bytesToRead < 0 || u.Offset != next {
 				return places
 			}
 			record, err := l.store.Record(u.Position)

@@ -25,7 +25,7 @@ func Fetch(ctx context.Context, broker protocol.Handler, q protocol.ReadSnapshot
 		q.Digest = nil
 		pages = append(pages, page.Data)
 		position = max(position, page.Position)
-		q.Offset = q.Offset + int64(len(page.Data))
+		q.Offset += int64(len(page.Data))
 		if page.Last {
 			s, err := Decode(bytes.Join(pages, nil))
 			s.Position = position

@@ -15,7 +15,7 @@ func (s *State) Advance(d time.Duration) {
 	for i := range slots { // the heap keeps its order
 		slots[i].Due = max(slots[i].Due-d.Milliseconds(), 1)
 	}
-	s.advanced += d.Milliseconds()
+	s.advancedMillis += d.Milliseconds()
 	node.Signal(s.wake)
 }
 
@@ -23,7 +23,7 @@ func (s *State) Advance(d time.Duration) {
 func (s *State) advancedBy() int64 {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	return s.advanced
+	return s.advancedMillis
 }
 
 // NextDue returns the due time of the earliest timer, or the zero time. Earlier timers

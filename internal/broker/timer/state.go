@@ -22,8 +22,8 @@ type State struct {
 	taken  []int32 // removed from byDue by take
 	byHash hashIndex
 
-	delivering bool  // a round has taken timers and not yet appended them
-	advanced   int64 // milliseconds of all Advance calls
+	delivering     bool  // a round has taken timers and not yet appended them
+	advancedMillis int64 // milliseconds of all Advance calls
 }
 
 // NewState returns a State without timers.

@@ -110,7 +110,7 @@ func (s *Service) Stop() { s.checks.Store(new(checkCounts)) }
 // lock covers some transactions.
 type lock struct {
 	slowlock.Mutex
-	closed int64 // no record after this position has closed one of them
+	closedUpTo int64 // no record after this position has closed one of them
 }
 
 func (s *Service) lockOf(position int64) *lock {
@@ -118,11 +118,11 @@ func (s *Service) lockOf(position int64) *lock {
 }
 
 // wrote follows an append that may have closed a transaction of a lock.
-func (s *Service) wrote(l *lock) { l.closed = s.Log.Storage.Written() }
+func (s *Service) wrote(l *lock) { l.closedUpTo = s.Log.Storage.Written() }
 
 // catchUp waits until the state shows which transactions of a lock are open.
 func (s *Service) catchUp(ctx context.Context, l *lock) error {
-	if s.Log.Storage.Store().Positions().Dispatched >= l.closed {
+	if s.Log.Storage.Store().Positions().Dispatched >= l.closedUpTo {
 		return s.Log.Err()
 	}
 	return s.Log.CatchUp(ctx)

@@ -305,7 +305,7 @@ func describeGroup(ctx context.Context, s *Session, args []string) error {
 		settings = settingsViewOf(configs[i])
 	}
 	members, memberTable := membersOf(g)
-	lag, lagTables := lagOf(g.Queues, advice.WithoutGo(g.LagUnknown))
+	lag, lagTables := lagOf(g.Queues, advice.ReplaceGoNames(g.LagUnknown))
 	view := struct {
 		Group    string       `json:"group"`
 		Model    string       `json:"model"`

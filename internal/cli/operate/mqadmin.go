@@ -166,8 +166,14 @@ func (m *mqadmin) locateBroker(ctx context.Context, s *Session, always bool) (ma
 	return nil, errReopen
 }
 
-// masters returns the broker groups of -b or -c that have a master, and whether the cluster has others.
-func (m *mqadmin) masters(ctx context.Context, s *Session) (groups []pocketmq.BrokerData, others bool, err error) {
+// masters returns the broker groups of -b or -c that have a master.
+func (m *mqadmin) masters(ctx context.Context, s *Session) ([]pocketmq.BrokerData, error) {
+	groups, _, err := m.selectMasters(ctx, s)
+	return groups, err
+}
+
+// selectMasters also reports whether the cluster has other broker groups.
+func (m *mqadmin) selectMasters(ctx context.Context, s *Session) (groups []pocketmq.BrokerData, others bool, err error) {
 	var name string
 	if m.broker != "" {
 		settings, err := m.locateBroker(ctx, s, false)
@@ -188,7 +194,7 @@ func (m *mqadmin) masters(ctx context.Context, s *Session) (groups []pocketmq.Br
 
 // allMasters is masters for a change of a consumer group, which cannot be limited to one broker.
 func (m *mqadmin) allMasters(ctx context.Context, s *Session) ([]pocketmq.BrokerData, error) {
-	groups, others, err := m.masters(ctx, s)
+	groups, others, err := m.selectMasters(ctx, s)
 	if err == nil && others && m.broker != "" {
 		return nil, command.Usagef("a consumer group has the same settings on all brokers: replace -b with -c %s", groups[0].Cluster)
 	}
@@ -224,7 +230,7 @@ func (m *mqadmin) updateTopic() *cobra.Command {
 	t := pocketmq.TopicConfig{ReadQueues: format.DefaultQueues, WriteQueues: format.DefaultQueues}
 	cmd := m.command("updateTopic", "create a topic, or replace its settings", "-c DefaultCluster -t orders -a +message.type=FIFO", "topic create",
 		[]string{"t"}, func(ctx context.Context, s *Session) error {
-			groups, _, err := m.masters(ctx, s)
+			groups, err := m.masters(ctx, s)
 			if err != nil {
 				return err
 			}
@@ -261,7 +267,7 @@ func (m *mqadmin) updateTopic() *cobra.Command {
 func (m *mqadmin) deleteTopic() *cobra.Command {
 	var topic string
 	cmd := m.command("deleteTopic", "delete a topic", "-t orders", "topic delete", []string{"t"}, func(ctx context.Context, s *Session) error {
-		groups, _, err := m.masters(ctx, s)
+		groups, err := m.masters(ctx, s)
 		if err == nil {
 			err = s.Admin.DeleteTopic(ctx, topic)
 		}
@@ -377,7 +383,7 @@ func (m *mqadmin) updateBrokerConfig() *cobra.Command {
 		[]string{"k", "v"}, func(ctx context.Context, s *Session) (err error) {
 			groups := []pocketmq.BrokerData{{}} // -b needs no name server
 			if m.broker == "" {
-				groups, _, err = m.masters(ctx, s)
+				groups, err = m.masters(ctx, s)
 			}
 			for i := 0; err == nil && i < len(groups); i++ {
 				err = s.Admin.UpdateBrokerSettings(ctx, cmp.Or(m.broker, groups[i].Addrs[protocol.MasterID]), map[string]string{key: value})

@@ -58,7 +58,7 @@ func (m *mqadmin) getBrokerConfig() *cobra.Command {
 		if m.broker != "" {
 			return show(m.broker, m.broker)
 		}
-		groups, _, err := m.masters(ctx, s)
+		groups, err := m.masters(ctx, s)
 		for _, g := range groups {
 			for _, id := range slices.Sorted(maps.Keys(g.Addrs)) {
 				role := "Slave: "

@@ -149,7 +149,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(fo
 	}
 	level := new(slog.LevelVar)
 	level.Set(f.Log)
-	reword := advice.WithoutGo
+	reword := advice.ReplaceGoNames
 	if f.IsScript() {
 		reword = advice.WithJavaOptions
 	}

@@ -79,7 +79,7 @@ func (bc *brokerCalls) findCopy(ctx context.Context, q message.Queue, offset, ep
 			c.badIndex = err
 		case err != nil:
 			c.down = err
-		case lost:
+		case lost: // this replica has copied the gap, so try the next
 		case resp.Code == protocol.PullOffsetMoved && id == protocol.MasterID,
 			resp.Code != protocol.PullOffsetMoved && resp.NextBeginOffset > offset:
 			return copies{intact: resp}

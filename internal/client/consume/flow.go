@@ -21,12 +21,12 @@ const (
 
 // flow is the flow control state of a queue. Guarded by queueTable.mu.
 type flow struct {
-	waiting    bool  // the pull loop waits for room
-	inLine     bool  // in its broker's line
-	caughtUp   bool  // a pull has just reached the end of the queue
-	behind     bool  // the last pull left messages, or brought more than PullBatchSize
-	recordSize int64 // average of the last response with records
-	reserved   int64 // bytes, for the next pull or the one in flight
+	waiting       bool  // the pull loop waits for room
+	inLine        bool  // in its broker's line
+	caughtUp      bool  // a pull has just reached the end of the queue
+	behind        bool  // the last pull left messages, or brought more than PullBatchSize
+	recordSize    int64 // average of the last response with records
+	reservedBytes int64 // bytes, for the next pull or the one in flight
 
 	spanReported bool // see watchSpan
 }
@@ -41,23 +41,23 @@ type flow struct {
 // Messages that wait for a full broker may fill the budget, and only other messages can free that
 // broker. Meanwhile an empty queue may therefore pull one batch beyond the budget.
 //
-// Invariant: reserved is the sum of flow.reserved, and inLine the total length of lines.
+// Invariant: reservedBytes is the sum of flow.reservedBytes, and inLine the total length of lines.
 type flowControl struct {
 	shared
 
 	// Guarded by queueTable.mu.
-	reserved   int64 // bytes
-	largest    int64 // bytes that a pull reserves
-	recordSize int64 // average of the last response with records
-	inLine     int
-	lines      map[string]*pullLine // by broker group, so that an unresponsive one stops no other
-	fullUntil  time.Time            // a broker lacks space for a send-back; zero if none ever has
+	reservedBytes int64
+	largest       int64 // bytes that a pull reserves
+	recordSize    int64 // average of the last response with records
+	inLine        int
+	lines         map[string]*pullLine // by broker group, so that an unresponsive one stops no other
+	fullUntil     time.Time            // a broker lacks space for a send-back; zero if none ever has
 }
 
 // pullLine holds the queues of one broker group that wait for the budget.
 type pullLine struct {
-	queues   []*heldQueue // oldest first; some may have stopped waiting
-	reserved int          // pulls with a reservation
+	queues       []*heldQueue // oldest first; some may have stopped waiting
+	reservations int          // pulls with a reservation
 }
 
 func newFlowControl(s shared) *flowControl {
@@ -83,12 +83,12 @@ func (fc *flowControl) unreserve(h *heldQueue) {
 }
 
 func (fc *flowControl) unreserveLocked(h *heldQueue) (wake []*heldQueue) {
-	if h.reserved == 0 {
+	if h.reservedBytes == 0 {
 		return nil
 	}
-	fc.reserved -= h.reserved
-	fc.lineOf(h).reserved--
-	h.reserved = 0
+	fc.reservedBytes -= h.reservedBytes
+	fc.lineOf(h).reservations--
+	h.reservedBytes = 0
 	return fc.totalRoomLocked(nil)
 }
 
@@ -130,10 +130,10 @@ func (fc *flowControl) exemptLocked(h *heldQueue) bool {
 // fullLocked reports whether the limits of all queues together are reached.
 func (fc *flowControl) fullLocked() bool {
 	cfg := fc.cfg
-	if fc.table.cached+fc.table.cached*slotBytes/max(fc.recordSize, message.MinRecordSize) >= cfg.MaxCachedTotal {
+	if fc.table.cachedBytes+fc.table.cachedBytes*slotBytes/max(fc.recordSize, message.MinRecordSize) >= cfg.MaxCachedTotal {
 		return true
 	}
-	if !fc.countLimitedLocked() || fc.table.cached/message.MinRecordSize+int64(cfg.PullBatchSize) <= int64(cfg.MaxCachedAll) {
+	if !fc.countLimitedLocked() || fc.table.cachedBytes/message.MinRecordSize+int64(cfg.PullBatchSize) <= int64(cfg.MaxCachedAll) {
 		return false
 	}
 	count := 0
@@ -156,16 +156,16 @@ func (fc *flowControl) reservesLocked() bool {
 
 // admitsLocked reports whether the budget allows one more pull at a broker group.
 func (fc *flowControl) admitsLocked(line *pullLine) bool {
-	return (line.reserved == 0 || fc.table.cached+fc.reserved < fc.cfg.MaxCachedTotal) && !fc.fullLocked()
+	return (line.reservations == 0 || fc.table.cachedBytes+fc.reservedBytes < fc.cfg.MaxCachedTotal) && !fc.fullLocked()
 }
 
 // grantLocked allows the next pull of h, with a reservation if one is needed.
 func (fc *flowControl) grantLocked(h *heldQueue, line *pullLine) {
 	h.waiting = false
 	if fc.reservesLocked() {
-		h.reserved = fc.largest
-		fc.reserved += h.reserved
-		line.reserved++
+		h.reservedBytes = fc.largest
+		fc.reservedBytes += h.reservedBytes
+		line.reservations++
 	}
 }
 
@@ -182,7 +182,7 @@ func (fc *flowControl) lookForRoomLocked(h *heldQueue) bool {
 	if h.inLine {
 		return false
 	}
-	if h.reserved > 0 || (h.caughtUp || !fc.reservesLocked()) && !fc.fullLocked() {
+	if h.reservedBytes > 0 || (h.caughtUp || !fc.reservesLocked()) && !fc.fullLocked() {
 		h.waiting = false
 		return true
 	}
@@ -233,18 +233,18 @@ func (fc *flowControl) admitResponse(h *heldQueue, size int64) bool {
 	fc.table.mu.Lock()
 	defer fc.table.mu.Unlock()
 	fc.largest = max(fc.largest, size)
-	used := fc.table.cached
-	if h.reserved == 0 {
-		used += fc.reserved
+	used := fc.table.cachedBytes
+	if h.reservedBytes == 0 {
+		used += fc.reservedBytes
 	}
 	if used-fc.cfg.MaxCachedTotal > fc.cfg.MaxCachedTotal/4 && !fc.exemptLocked(h) {
 		return false
 	}
-	fc.reserved += size - h.reserved // until it is cached
-	if h.reserved == 0 {
-		fc.lineOf(h).reserved++
+	fc.reservedBytes += size - h.reservedBytes // until it is cached
+	if h.reservedBytes == 0 {
+		fc.lineOf(h).reservations++
 	}
-	h.reserved = size
+	h.reservedBytes = size
 	return true
 }
 
@@ -277,7 +277,7 @@ func (fc *flowControl) awaitsGrownPullLocked(h *heldQueue) bool {
 // pullSizeLocked returns the number of messages that the next pull of h requests.
 func (fc *flowControl) pullSizeLocked(h *heldQueue) int {
 	cfg, p := fc.cfg, &h.pq
-	bytes := min(cfg.MaxCachedBytes-p.bytes, cfg.MaxCachedTotal-fc.table.cached)
+	bytes := min(cfg.MaxCachedBytes-p.bytes, cfg.MaxCachedTotal-fc.table.cachedBytes)
 	n := min(int64(fc.grownPullLocked(h)), int64(cfg.MaxCached-p.count), bytes/max(h.recordSize, 1))
 	if !cfg.Orderly {
 		n = min(n, cfg.MaxSpan-p.span())

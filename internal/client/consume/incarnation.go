@@ -30,7 +30,7 @@ func (pl *puller) learnIncarnation(ctx context.Context, h *heldQueue, offset int
 		return false
 	}
 	next := resp.NextBeginOffset
-	pl.table.cached -= h.pq.reset(next)
+	pl.table.cachedBytes -= h.pq.reset(next)
 	pl.redelivery.forgetLocked(h)
 	h.moveLocked(next, !pl.cfg.ManualCommit || h.poll.due >= 0)
 	h.pullSeeks = h.seeks

@@ -214,7 +214,7 @@ type scanner struct{ rest []byte }
 func (s *scanner) skipSpace() { s.rest = bytes.TrimLeft(s.rest, " \t\r\n") }
 
 // skip consumes token, if it comes next.
-func (s *scanner) skip(token string) bool {
+func (s *scanner) skip(token string) (found bool) {
 	s.skipSpace()
 	rest, ok := bytes.CutPrefix(s.rest, []byte(token))
 	if ok {

@@ -280,7 +280,7 @@ func (ql *queueLocks) granted(h *heldQueue, l queueLock, committed int64) {
 	ql.table.mu.Lock()
 	if committed > h.pq.commit() && !h.pq.gone && !h.revoked {
 		ql.log.Info("another member consumed the queue meanwhile, resuming at its offset", "queue", h.queue, "from", h.pq.commit(), "to", committed)
-		ql.table.cached -= h.pq.pass(committed)
+		ql.table.cachedBytes -= h.pq.pass(committed)
 		h.committed = committed
 	}
 	if h.lockRefused {

@@ -45,7 +45,7 @@ func (cm *committer) dropLocked(h *heldQueue) {
 	if !h.pq.gone && !h.poll.on && cm.local == nil {
 		h.window = h.windowLocked()
 	}
-	cm.table.cached -= h.pq.drop()
+	cm.table.cachedBytes -= h.pq.drop()
 }
 
 // loop commits changed offsets every OffsetPersist. Java: MQClientInstance's

@@ -188,7 +188,7 @@ func (po *poller) claimLocked(most int) (*heldQueue, []taken, error) {
 		}
 		for _, t := range claimed {
 			if freed, ok := h.pq.ack(t); ok {
-				po.table.cached -= freed
+				po.table.cachedBytes -= freed
 			}
 		}
 		h.poll.taken = h.pq.commit()
@@ -258,7 +258,7 @@ func (po *poller) unclaim(h *heldQueue, offset int64) {
 		po.table.mu.Unlock()
 		return
 	}
-	po.table.cached -= h.pq.jump(offset)
+	po.table.cachedBytes -= h.pq.jump(offset)
 	h.poll.taken = offset
 	h.seeks++
 	cancelPull, wake := h.cancelPull, po.flow.roomLocked(nil, h)

@@ -40,9 +40,9 @@ type prefetch struct {
 	callTime time.Duration // moving average of the handler's calls
 	unitSize int64         // average of the last pop, in bytes
 
-	waiting   int // units in queueTable.received
-	requested int // units, by the pops in flight
-	pops      int // of workers, in flight
+	waiting        int // units in queueTable.received
+	requestedUnits int // units, by the pops in flight
+	pops           int // of workers, in flight
 }
 
 // window returns the size of the window in units.
@@ -93,21 +93,21 @@ func (p *prefetch) notePop(cfg *Config, h *heldQueue, batches []popBatch) {
 func (wp *workerPool) refillsLocked() bool {
 	p := &wp.popper.prefetch
 	return wp.table.ready.first != nil && wp.table.received[0].prefetched && !wp.tasks.halted &&
-		p.pops+1 < wp.cfg.Concurrency && 2*(p.waiting+p.requested) <= p.window(wp.cfg)
+		p.pops+1 < wp.cfg.Concurrency && 2*(p.waiting+p.requestedUnits) <= p.window(wp.cfg)
 }
 
 // aheadLocked returns how many units of h a worker pops beyond its own batch.
 func (wp *workerPool) aheadLocked(h *heldQueue) int {
 	p, cfg := &wp.popper.prefetch, wp.cfg
 	window, most := p.window(cfg), cfg.PullBatchSize
-	if window == 0 || wp.expected > 0 { // they would take the workers that another pop counts on
+	if window == 0 || wp.claimedWorkers > 0 { // they would take the workers that another pop counts on
 		return 0
 	}
 	if cfg.GrowPulls {
 		most = maxGrownPop
 	}
 	perCall := cfg.popUnits(cfg.BatchSize)
-	room := window + wp.table.idle*perCall - p.waiting - p.requested
+	room := window + wp.table.idle*perCall - p.waiting - p.requestedUnits
 	return max(min(room, h.pop.maxPrefetch, most-min(perCall, protocol.MaxPopMessages)), 0)
 }
 

@@ -11,31 +11,32 @@ import (
 // If pops in flight may occupy all workers, it returns nil and h waits for one of those to end.
 func (w *worker) claimPopLocked(h *heldQueue) func() {
 	wp, pf := w.pool, &w.pool.popper.prefetch
-	if wp.expected > wp.table.idle {
+	if wp.claimedWorkers > wp.table.idle {
 		wp.deferred = append(wp.deferred, h)
 		return nil
 	}
-	perCall := wp.cfg.popUnits(wp.cfg.BatchSize)
-	ahead, others := wp.aheadLocked(h), min(wp.table.idle-wp.expected, (wp.cfg.PullBatchSize-1)/perCall)
-	if wp.cfg.popsOneQueue() || ahead+pf.waiting+pf.requested > 0 {
-		others = 0
+	unitsPerCall := wp.cfg.popUnits(wp.cfg.BatchSize)
+	aheadUnits := wp.aheadLocked(h)
+	otherWorkers := min(wp.table.idle-wp.claimedWorkers, (wp.cfg.PullBatchSize-1)/unitsPerCall)
+	if wp.cfg.popsOneQueue() || aheadUnits+pf.waiting+pf.requestedUnits > 0 {
+		otherWorkers = 0
 	}
-	wp.expected = wp.expected + others
-	pf.requested = pf.requested + ahead
-	pf.pops = pf.pops + 1
+	wp.claimedWorkers += otherWorkers
+	pf.requestedUnits += aheadUnits
+	pf.pops++
 	h.pop.busy = true
 	version := h.version
 	return func() {
-		began, most := time.Now(), min((others+1)*perCall, wp.cfg.PullBatchSize)
+		began, most := time.Now(), min((otherWorkers+1)*unitsPerCall, wp.cfg.PullBatchSize)
 		// Shutdown lets the pop finish, because a cancelled one might hide messages that no
 		// consumer has.
-		msgs, prefetched, _ := wp.popper.pop(wp.tasks.settleCtx, h, most, ahead, wp.cfg.Invisible) // pop logs
-		batches := wp.batchesOf(h, msgs, prefetched)
+		msgs, hasPrefetched, _ := wp.popper.pop(wp.tasks.settleCtx, h, most, aheadUnits, wp.cfg.Invisible) // pop logs
+		batches := wp.batchesOf(h, msgs, hasPrefetched)
 		wp.table.mu.Lock()
 		defer wp.table.mu.Unlock()
-		wp.expected = wp.expected - others
-		pf.requested = pf.requested - ahead
-		pf.pops = pf.pops - 1
+		wp.claimedWorkers -= otherWorkers
+		pf.requestedUnits -= aheadUnits
+		pf.pops--
 		for _, other := range wp.deferred {
 			wp.table.offerLocked(other)
 		}

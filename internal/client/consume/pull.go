@@ -202,7 +202,7 @@ func (pl *puller) beginPull(
 	h.pulling = true
 	h.forMaster = ""
 	size := pl.flow.pullSizeLocked(h)
-	if h.reserved > 0 { // a long poll would keep the reservation from other queues
+	if h.reservedBytes > 0 { // a long poll would keep the reservation from other queues
 		suspend = 0
 	}
 	h.caughtUp = false
@@ -297,9 +297,9 @@ func (pl *puller) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullM
 	if resp.Epoch > 0 && h.pq.end == resp.NextBeginOffset {
 		h.pq.epoch = resp.Epoch
 	}
-	pl.table.cached += h.pq.bytes - before
+	pl.table.cachedBytes += h.pq.bytes - before
 	pl.stats.counters.Received += int64(n)
-	reserved := h.reserved > 0
+	reserved := h.reservedBytes > 0
 	pl.flow.notePullLocked(h, resp, size)
 	wake := pl.flow.unreserveLocked(h)
 	moved := h.pq.end > offset || unknown && h.pq.epoch > 0

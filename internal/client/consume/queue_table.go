@@ -22,14 +22,14 @@ type queueTable struct {
 
 	// mu is the only mutex of a run. It guards the fields below, and the fields of heldQueue and
 	// of the run's other parts that name it. Methods that end in Locked require it.
-	mu       sync.Mutex
-	held     map[message.Queue]*heldQueue
-	byTopic  map[string]map[message.Queue]*heldQueue
-	changes  uint64                       // counts the changes of held
-	leaving  map[*heldQueue]bool          // dropped, but not yet committed or unlocked
-	draining map[message.Queue]*heldQueue // dropped, but handlers still run
-	retiring map[string]int               // by topic: Unsubscribe calls that wait for handlers
-	cached   int64                        // bytes
+	mu          sync.Mutex
+	held        map[message.Queue]*heldQueue
+	byTopic     map[string]map[message.Queue]*heldQueue
+	changes     uint64                       // counts the changes of held
+	leaving     map[*heldQueue]bool          // dropped, but not yet committed or unlocked
+	draining    map[message.Queue]*heldQueue // dropped, but handlers still run
+	retiring    map[string]int               // by topic: Unsubscribe calls that wait for handlers
+	cachedBytes int64
 
 	ready    readyList
 	received []*popBatch // popped and not yet claimed by a worker, oldest first

@@ -36,13 +36,13 @@ type rebalancer struct {
 	triggered  chan struct{} // one slot: reasons is not empty
 
 	// Used only by rounds.
-	registered map[string]int64        // by broker group: the subscription version that it has received
-	announced  int64                   // the version last sent to all brokers
-	lists      map[string]membership   // round.members, reused because every change of members causes a round
-	served     map[string]bool         // round.served, likewise
-	unrouted   map[string]bool         // topics without a route; logged
-	seeks      map[message.Queue]int64 // positions that a denial has kept from being committed
-	routed     map[string]int          // by topic: the number of queues in its route at the last round
+	registered       map[string]int64        // by broker group: the subscription version that it has received
+	announcedVersion int64                   // the version last sent to all brokers
+	lists            map[string]membership   // round.members, reused because every change of members causes a round
+	served           map[string]bool         // round.served, likewise
+	unrouted         map[string]bool         // topics without a route; logged
+	seeks            map[message.Queue]int64 // positions that a denial has kept from being committed
+	routed           map[string]int          // by topic: the number of queues in its route at the last round
 
 	// Guarded by queueTable.mu.
 	reasons reasons // for the next round
@@ -450,10 +450,10 @@ func (rb *rebalancer) register(ctx context.Context, broker string) error {
 // is denied.
 func (rb *rebalancer) announce(ctx context.Context) error {
 	latest := rb.subs.latest()
-	if rb.announced >= latest {
+	if rb.announcedVersion >= latest {
 		return nil
 	}
-	rb.announced = latest
+	rb.announcedVersion = latest
 	err := rb.cfg.client.HeartbeatAll(ctx)
 	if errors.Is(err, protocol.ErrAccessDenied) && rb.subs.readRetries(false, time.Now()) {
 		// A polled consumer works without its retry topic, if only that is denied.
@@ -463,7 +463,7 @@ func (rb *rebalancer) announce(ctx context.Context) error {
 			rb.log.Warn("access to the retry topic is denied, so resent dead letters do not arrive", "topic", rb.cfg.retryTopic, risk.Stalled())
 		}
 		latest = rb.subs.latest()
-		rb.announced = latest
+		rb.announcedVersion = latest
 	}
 	if err != nil {
 		if ctx.Err() == nil {

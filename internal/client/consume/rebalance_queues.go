@@ -278,7 +278,7 @@ func (rb *rebalancer) refilter(ctx context.Context, rd *round, sub subscription)
 			<-h.stopped
 		}
 		rb.table.mu.Lock()
-		rb.table.cached -= h.pq.rewind()
+		rb.table.cachedBytes -= h.pq.rewind()
 		h.filter, h.version = sub.filter, sub.version
 		pulling := h.stop != nil && !h.pq.gone && !rb.tasks.halted
 		wake := rb.flow.totalRoomLocked(nil)

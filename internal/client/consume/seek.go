@@ -60,7 +60,7 @@ func (pl *puller) seek(q message.Queue, offset int64, commit, own bool) bool {
 		pl.table.mu.Unlock()
 		return false
 	}
-	pl.table.cached -= h.pq.reset(offset)
+	pl.table.cachedBytes -= h.pq.reset(offset)
 	pl.redelivery.forgetLocked(h)
 	cancelPull := h.moveLocked(offset, commit)
 	h.poll.sought = own
@@ -123,10 +123,10 @@ func (pl *puller) offsetMoved(ctx context.Context, h *heldQueue, offset int64, r
 	pl.logMove(h.queue, offset, resp)
 	pl.table.mu.Lock()
 	if wasReset(offset, resp) {
-		pl.table.cached -= h.pq.reset(next)
+		pl.table.cachedBytes -= h.pq.reset(next)
 		pl.redelivery.forgetLocked(h)
 	} else {
-		pl.table.cached -= h.pq.unread(next)
+		pl.table.cachedBytes -= h.pq.unread(next)
 		h.pq.epoch = resp.Epoch
 	}
 	wake := pl.flow.roomLocked(nil, h)
@@ -159,11 +159,11 @@ func (pl *puller) polledMoved(ctx context.Context, h *heldQueue, offset int64, r
 		return 0
 	}
 	if reset {
-		pl.table.cached -= h.pq.reset(next)
+		pl.table.cachedBytes -= h.pq.reset(next)
 		h.moveLocked(next, true)
 		h.pullSeeks = h.seeks
 	} else {
-		pl.table.cached -= h.pq.jump(next)
+		pl.table.cachedBytes -= h.pq.jump(next)
 		h.pq.epoch = resp.Epoch
 		if p := &h.poll; p.taken >= 0 && (p.taken == offset || p.taken > next) {
 			p.taken = next

@@ -180,7 +180,7 @@ func (re *redelivery) settle(b failedMessage, err error) {
 			re.stats.counters.SentBack++
 		}
 		if freed, ok := b.h.pq.returned(b.t); ok {
-			re.table.cached -= freed
+			re.table.cachedBytes -= freed
 			wake = re.flow.roomLocked(nil, b.h)
 		}
 	} else if b.dead || b.wait() > keepDelay { // the handler must not get it now, so the send-back is repeated

@@ -35,8 +35,8 @@ type workerPool struct {
 	memory     sync.Pool // of *callMemory; not in worker, so that an idle consumer keeps none
 
 	// Guarded by queueTable.mu.
-	expected int          // idle workers that pops in flight will occupy
-	deferred []*heldQueue // popped queues that wait until a worker is not expected
+	claimedWorkers int          // idle workers that pops in flight will occupy
+	deferred       []*heldQueue // popped queues that wait until a worker is not expected
 }
 
 // worker is the state of one goroutine of the pool.
@@ -148,7 +148,7 @@ func (w *worker) next(now time.Time) bool {
 func (w *worker) ackLocked(claimed []taken) (n int64) {
 	for _, t := range claimed {
 		if freed, ok := w.h.pq.ack(t); ok {
-			w.pool.table.cached -= freed
+			w.pool.table.cachedBytes -= freed
 			w.repaid = t.loan.repay(w.repaid)
 			n++
 		}

@@ -364,7 +364,7 @@ func commitModel(t *testing.T, seed uint64) {
 				require.NoError(t, h.pq.check(), "seed %d", seed)
 				cached += h.pq.bytes
 			}
-			require.Equal(t, cached, r.table.cached, "seed %d: bytes in all", seed)
+			require.Equal(t, cached, r.table.cachedBytes, "seed %d: bytes in all", seed)
 			r.table.mu.Unlock()
 		}
 	}

@@ -20,9 +20,9 @@ type delivery struct {
 	ctx context.Context // the caller's
 	out *outgoing
 
-	attempts int // limit
-	used     int // attempts refused during a failover do not count
-	retries  int // already added to the producer's counter
+	attempts     int // limit
+	usedAttempts int // attempts refused during a failover do not count
+	retries      int // already added to the producer's counter
 
 	route  []message.Queue // queue was chosen from it
 	queue  message.Queue   // of the last attempt
@@ -101,7 +101,7 @@ func (d *delivery) hasAttempt() bool {
 	if len(d.tried) == 0 && d.routeErr == nil {
 		return true
 	}
-	return d.used < d.attempts && !d.ended()
+	return d.usedAttempts < d.attempts && !d.ended()
 }
 
 // ended reports whether the send timed out or the producer was closed.
@@ -168,9 +168,9 @@ func (d *delivery) retryQueues() []message.Queue {
 // attempt sends once, within AttemptTimeout or its share of the remaining time.
 func (d *delivery) attempt() (*Result, error) {
 	p := d.p
-	if d.used > d.retries {
+	if d.usedAttempts > d.retries {
 		p.retried.Add(1)
-		d.retries = d.used
+		d.retries = d.usedAttempts
 	}
 	if d.out.isRequest {
 		p.client.ExpectReplies(d.out.budget, d.queue.BrokerName, min(connectWait, d.left(time.Now())/4))
@@ -182,7 +182,7 @@ func (d *delivery) attempt() (*Result, error) {
 	}
 	limit := p.cfg.AttemptTimeout
 	if limit == 0 {
-		limit = d.left(now) / time.Duration(d.attempts-d.used)
+		limit = d.left(now) / time.Duration(d.attempts-d.usedAttempts)
 	}
 	try.Set(d.out.budget, now.Add(limit))
 	defer try.End()
@@ -209,7 +209,7 @@ func (d *delivery) prepareRetry(err error) bool {
 	failure := client.Classify(err)
 	failover := failure.FailingOver() && !d.out.req.Oneway
 	if !failover {
-		d.used++
+		d.usedAttempts++
 	}
 	if !failure.OtherBrokerMayAccept() || errors.Is(err, protocol.ErrMessageTooLarge) || errors.Is(err, protocol.ErrAccessDenied) {
 		// A transport can refuse a request for its size or credentials too.
@@ -228,7 +228,7 @@ func (d *delivery) prepareRetry(err error) bool {
 		d.skipGroup(err)
 	case d.out.relayed && !failure.MasterMayHaveChanged() && (d.out.target.fixed() || oneBroker(d.route)):
 		return false // the proxy's client retries that broker itself
-	case d.used < d.attempts && d.sameGroupNext(err):
+	case d.usedAttempts < d.attempts && d.sameGroupNext(err):
 		d.awaitNewMaster(err)
 	}
 	return true
@@ -271,7 +271,7 @@ func (d *delivery) sameGroupNext(err error) bool {
 func (d *delivery) awaitNewMaster(err error) {
 	gone := d.out.target.fixed() && errors.Is(err, protocol.ErrUnreachable) || errors.Is(err, protocol.ErrNotMaster)
 	now := time.Now()
-	share := now.Add(d.left(now) / time.Duration(d.attempts-d.used+1))
+	share := now.Add(d.left(now) / time.Duration(d.attempts-d.usedAttempts+1))
 	for !d.masterChanged() && gone && time.Now().Before(share) && !d.ended() {
 		d.wait(min(d.pause, time.Until(share)))
 	}

@@ -64,8 +64,8 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 		*b = burst{setbacks: setbacks}
 	}
 	b.last = later(b.last, now)
-	b.messages = b.messages + 1
-	b.bytes = b.bytes + int64(size)
+	b.messages++
+	b.bytes += int64(size)
 	if now.Sub(b.period) >= runTime {
 		b.period = now
 		b.pace = b.counted

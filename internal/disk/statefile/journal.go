@@ -32,11 +32,11 @@ type Journaled struct {
 
 	// base identifies the content of the file. It is nil if the next change must rewrite
 	// the file: after Load, after an error, and while the file is small.
-	base     []byte
-	size     int  // of the file's content
-	appended int  // bytes of the changes since the file was written
-	backedUp bool // the backup equals the file
-	exists   bool // a journal may be on the disk
+	base          []byte
+	size          int  // of the file's content
+	appendedBytes int  // bytes of the changes since the file was written
+	backedUp      bool // the backup equals the file
+	exists        bool // a journal may be on the disk
 
 	corruptCopies []string // found by the last Load
 }
@@ -115,7 +115,7 @@ func (j *Journaled) Commit(change, whole func() []byte) error {
 	if j.base != nil {
 		c := change()
 		// The rewrite replaces a journal that could not be extended, or fails likewise.
-		if len(c) <= j.size/maxChangeShare && j.appended+len(c) <= j.size && j.appendLocked(c) == nil {
+		if len(c) <= j.size/maxChangeShare && j.appendedBytes+len(c) <= j.size && j.appendLocked(c) == nil {
 			return nil
 		}
 	}
@@ -142,7 +142,7 @@ func (j *Journaled) rewriteLocked(data []byte) error {
 	if err := j.file.run(steps); err != nil {
 		return err
 	}
-	j.size, j.appended = len(data), 0
+	j.size, j.appendedBytes = len(data), 0
 	if j.size >= j.MinSize {
 		j.base = baseOf(data)
 	}
@@ -198,7 +198,7 @@ func (j *Journaled) appendLocked(change []byte) error {
 			return err
 		}
 	}
-	j.appended += len(record)
+	j.appendedBytes += len(record)
 	return nil
 }
 

@@ -51,10 +51,10 @@ type Table[V any] struct {
 
 // entry is one value of a table.
 type entry[V any] struct {
-	name    string
-	value   V
-	encoded []byte // cached, because a table may have thousands of entries; guarded by Table.turn
-	changed int64  // version counter of the Update that stored it, or 0; guarded by Table.mu
+	name             string
+	value            V
+	encoded          []byte // cached, because a table may have thousands of entries; guarded by Table.turn
+	changedInVersion int64  // version counter of the Update that stored it, or 0; guarded by Table.mu
 }
 
 // OpenTable loads a table and applies boot in memory. It writes nothing. If the file is corrupt,
@@ -135,7 +135,7 @@ func (t *Table[V]) ChangedSince(counter int64) ([]V, protocol.DataVersion) {
 	defer t.mu.RUnlock()
 	var values []V
 	for _, e := range t.entries {
-		if e.changed > counter {
+		if e.changedInVersion > counter {
 			values = append(values, e.value)
 		}
 	}
@@ -164,7 +164,7 @@ func (t *Table[V]) update(now time.Time, edit func(*Tx[V]) error) (_ Diff[V], ov
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	defer func() { t.overlapping, t.reserved = nil, 0 }()
+	defer func() { t.overlapping, t.reservedRevision = nil, 0 }()
 	if tx.Changed() && !tx.versionSet {
 		tx.NextVersion(now)
 	}
@@ -183,13 +183,13 @@ func (t *Table[V]) update(now time.Time, edit func(*Tx[V]) error) (_ Diff[V], ov
 	t.rebaseLocked(tx, &base)
 	changed, revision := slices.Sorted(maps.Keys(tx.edits)), t.revision
 	if t.leading {
-		t.reserved = revision + int64(len(changed))
+		t.reservedRevision = revision + int64(len(changed))
 	}
-	if err := t.saveLocked(tx, max(revision, t.reserved)); err != nil {
+	if err := t.saveLocked(tx, max(revision, t.reservedRevision)); err != nil {
 		return Diff[V]{}, false, t.wrap(err)
 	}
 	t.rebaseLocked(tx, &base)
-	t.reserved = 0
+	t.reservedRevision = 0
 	for _, name := range changed {
 		if _, amended := t.unsaved[name]; amended {
 			overlapped = true
@@ -332,14 +332,14 @@ func (t *Table[V]) encodeFile(tx *Tx[V], revision int64) []byte {
 func (t *Table[V]) publishLocked(tx *Tx[V], counter int64) (diff Diff[V]) {
 	if tx.version.Counter < t.version.Counter { // another master's counter
 		for _, e := range t.entries {
-			e.changed = min(e.changed, tx.version.Counter)
+			e.changedInVersion = min(e.changedInVersion, tx.version.Counter)
 		}
 	}
 	t.version = tx.version
 	for _, name := range slices.Sorted(maps.Keys(tx.edits)) { // in order, so that few entries move
 		e := tx.edits[name]
 		if e != nil {
-			e.changed, diff.Put = counter, append(diff.Put, e.value)
+			e.changedInVersion, diff.Put = counter, append(diff.Put, e.value)
 			t.byName.Store(name, e)
 		} else if old, ok := t.byName.LoadAndDelete(name); ok {
 			diff.Deleted = append(diff.Deleted, old.(*entry[V]).value)

@@ -17,11 +17,11 @@ const EpochShift = 32
 
 // replication is the part of a Table that concerns the log.
 type replication struct {
-	revision int64
-	reserved int64 // the revision that a running Update is saving, or 0
-	leading  bool
-	diverged bool // it may differ from its master's table of the same revision
-	unlogged map[string]unlogged
+	revision         int64
+	reservedRevision int64 // the revision that a running Update is saving, or 0
+	leading          bool
+	diverged         bool // it may differ from its master's table of the same revision
+	unlogged         map[string]unlogged
 }
 
 type unlogged struct {
@@ -92,7 +92,7 @@ func (t *Table[V]) changedLocked(name string, parts []string) {
 	} else {
 		parts = append(earlier.parts, parts...)
 	}
-	t.revision = max(t.revision, t.reserved) + 1
+	t.revision = max(t.revision, t.reservedRevision) + 1
 	t.unlogged[name] = unlogged{t.revision, parts}
 	t.hasUnlogged.Store(true)
 }

@@ -233,7 +233,7 @@ func (e *Engine) current() *run {
 }
 
 // spawn starts a task, unless the run has ended.
-func (r *run) spawn(f func(context.Context)) bool {
+func (r *run) spawn(f func(context.Context)) (started bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.current() != r {

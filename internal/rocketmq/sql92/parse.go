@@ -258,7 +258,7 @@ func (p *parser) checkDepth(at, depth int) {
 	}
 }
 
-func (p *parser) accept(kind string) bool {
+func (p *parser) accept(kind string) (found bool) {
 	if p.kind != kind {
 		return false
 	}

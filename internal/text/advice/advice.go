@@ -6,8 +6,8 @@ import "strings"
 // that it never matches inside the name of a topic or group.
 type rule struct{ phrase, with string }
 
-// WithoutGo returns text with commands and config keys in place of Go names.
-func WithoutGo(text string) string {
+// ReplaceGoNames returns text with commands and config keys in place of Go names.
+func ReplaceGoNames(text string) string {
 	return apply(text, []rule{
 		{"Admin.CreateTopic or ClusterConfig.Topics", "pocketmq topic create or serve -topic"},
 		{"add it to ClusterConfig.Topics", "create it with pocketmq topic create or serve -topic"},
@@ -82,9 +82,9 @@ func WithoutGo(text string) string {
 	})
 }
 
-// WithFlags is WithoutGo for a client command, which has flags for some of the names.
+// WithFlags is ReplaceGoNames for a client command, which has flags for some of the names.
 func WithFlags(text, clusterFlag string) string {
-	return WithoutGo(apply(text, []rule{
+	return ReplaceGoNames(apply(text, []rule{
 		{"ProducerConfig.SendTimeout", "--timeout"},
 		{"AdminConfig.Timeout", "--timeout"},
 		{"AdminConfig.Cluster", clusterFlag},
@@ -96,11 +96,11 @@ func WithFlags(text, clusterFlag string) string {
 	}))
 }
 
-// WithJavaOptions is WithoutGo for the image's scripts, which configure TLS as RocketMQ's JVM does.
+// WithJavaOptions is ReplaceGoNames for the image's scripts, which configure TLS as RocketMQ's JVM does.
 func WithJavaOptions(text string) string {
 	const certificate = "set tls.client.certPath, tls.client.keyPath and tls.test.mode.enable=false, " +
 		"or for a broker tls.server.certPath, tls.server.keyPath and tls.server.trustCertPath"
-	return WithoutGo(apply(text, []rule{
+	return ReplaceGoNames(apply(text, []rule{
 		{" (ClientAuth), set DialTLS.Certificates", ", " + certificate},
 		{" (TLSEnforcing), set DialTLS", ", add -Dtls.enable=true to JAVA_OPT"},
 		{"has TLSDisabled", "has tls.server.mode=disabled"},

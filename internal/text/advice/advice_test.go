@@ -41,6 +41,6 @@ func TestEveryGoNameThatReachesOtherUsersHasARule(t *testing.T) {
 func TestOtherTextsStayAndAllocateNothing(t *testing.T) {
 	const text = "topic KeepUnconsumed of group Failover"
 	var got string
-	assert.Zero(t, testing.AllocsPerRun(10, func() { got = WithoutGo(text) }))
+	assert.Zero(t, testing.AllocsPerRun(10, func() { got = ReplaceGoNames(text) }))
 	assert.Equal(t, text, got)
 }

@@ -142,7 +142,7 @@ func inspectGroup(ctx context.Context, c *pocketmq.Cluster, name string) groupSt
 	}
 	for m, err := range c.Scheduled(ctx) { // also covers consumers that do not use the cluster's logger
 		if err == nil && m.RetryGroup == name {
-			g.retries = g.retries + 1
+			g.retries++
 			g.lastRetry = m.Due
 			g.Attempt = max(g.Attempt, m.ReconsumeTimes)
 			g.LastError = cmp.Or(g.LastError, m.LastError())

@@ -38,10 +38,10 @@ type Recovery struct {
 	// Leftovers are the remaining directories of deleted files.
 	Leftovers []string
 
-	scanned int // files from here on have been scanned
-	End     int64
-	Cut     int
-	Latest  int64 // highest position found after the bad entry
+	scannedFrom int // files from here on have been scanned
+	End         int64
+	Cut         int
+	Latest      int64 // highest position found after the bad entry
 
 	Bad *BadEntry // the end of the valid part; nil if the whole log is valid
 }
@@ -238,9 +238,9 @@ func (r *Recovery) stop(file int, offset int64, reason string) {
 
 // follow walks the files from the start of the log, and reads those that are not known to be durable.
 func (r *Recovery) follow() error {
-	r.scanned = r.firstUnsynced()
-	r.End = r.Files[r.scanned].Base - 1
-	for i := r.scanned; i < len(r.Files); i++ {
+	r.scannedFrom = r.firstUnsynced()
+	r.End = r.Files[r.scannedFrom].Base - 1
+	for i := r.scannedFrom; i < len(r.Files); i++ {
 		f := &r.Files[i]
 		if f.Base != r.End+1 || i > 0 && f.Header.Epoch < r.Files[i-1].Header.Epoch && f.Valid() {
 			r.stop(i, 0, fmt.Sprintf("the next file begins at position %d with epoch %d", f.Base, f.Header.Epoch))

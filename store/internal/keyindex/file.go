@@ -173,7 +173,7 @@ func (x *Index) Load(st State, first int64) (ok bool, err error) {
 }
 
 // LoadReadOnly is Load without changes to the files. The index must not be written afterwards.
-func (x *Index) LoadReadOnly(st State, first int64) bool {
+func (x *Index) LoadReadOnly(st State, first int64) (loaded bool) {
 	st, ok := st.from(first)
 	if !ok || !x.Match(st.Files) {
 		return false

@@ -28,7 +28,7 @@ func (r *Run) replaceMove(e pocketmq.Event) bool {
 }
 
 // replaceLeave rewords one replica's report that the consumer has left. It is for lessons that stop no consumer.
-func (r *Run) replaceLeave(e pocketmq.Event) bool {
+func (r *Run) replaceLeave(e pocketmq.Event) (replaced bool) {
 	left, ok := e.(pocketmq.MemberLeft)
 	if !ok || left.Reason != "connection closed" {
 		return false
