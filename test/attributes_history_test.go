@@ -21,7 +21,7 @@ import (
 // end each topic has, at every group, the retention of its last change.
 func TestAttributeHistories(t *testing.T) {
 	t.Parallel()
-	testenv.Histories(t, testenv.Seeds(1, testenv.Size(10, 100)), runAttributeHistory)
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(4, 100)), runAttributeHistory)
 }
 
 type attributeHistory struct {

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -169,6 +170,9 @@ func TestFixtureWriter(t *testing.T) {
 	t.Parallel()
 	for _, kind := range fixtureKinds() {
 		t.Run(kind.name, func(t *testing.T) {
+			if strings.Contains(kind.name, "-outage-") && *fixturesOut == "" && !testenv.Long() {
+				t.Skip("an outage of a full broker is slow: set POCKETMQ_LONG=1")
+			}
 			t.Parallel()
 			dir := t.TempDir()
 			synctest.Test(t, func(t *testing.T) { kind.write(t, dir, kind.group) })

@@ -83,12 +83,6 @@ func TestTheKeysOfWaitingMessagesDoNotOverfillABroker(t *testing.T) {
 	}
 }
 
-func skipUnlessLong(t *testing.T) {
-	if !testenv.Long() {
-		t.Skip("filling a broker with the smallest messages is slow: set POCKETMQ_LONG=1")
-	}
-}
-
 // growthHistories completes a mix, and runs the operations under MaxBytes. A long run repeats them on a disk.
 func growthHistories(t *testing.T, mix fullMix, operate func(*fullHistory)) {
 	t.Parallel()

@@ -41,7 +41,7 @@ const (
 // do not stop sends, and a dead letter does not return to its handler.
 func TestFullBrokerHistories(t *testing.T) {
 	t.Parallel()
-	testenv.Histories(t, testenv.Seeds(1, testenv.Size(12, 100)), func(t *testing.T, rec *testenv.Run) {
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 100)), func(t *testing.T, rec *testenv.Run) {
 		h := newFullHistory(t, rec, drawFullMix)
 		h.fill()
 		for _, operation := range h.drawOperations() {

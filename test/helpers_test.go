@@ -416,3 +416,10 @@ func storeHost(t testing.TB, c *pocketmq.Cluster, group string) netip.AddrPort {
 	require.NoError(t, err)
 	return host
 }
+
+// skipUnlessLong is for a test that needs a large size.
+func skipUnlessLong(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("it needs a large size: set POCKETMQ_LONG=1")
+	}
+}

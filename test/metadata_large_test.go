@@ -79,6 +79,7 @@ func useManyOffsets(t *testing.T, n int, over pocketmq.Transport, timings pocket
 }
 
 func TestOffsetsNeedNotFitInOneFrame(t *testing.T) {
+	skipUnlessLong(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		useManyOffsets(t, 50_000, remoting.NewTransport("127.0.0.1", pipenet.New()), pocketmq.Timings{}, func(_ string, do func()) { do() })

@@ -23,7 +23,7 @@ import (
 func keptT(t *testing.T, slaves int, mode pocketmq.ReplicationMode) (*pocketmq.Cluster, *lockedBuffer) {
 	log := new(lockedBuffer)
 	c := run(t, pocketmq.ClusterConfig{
-		Groups: pair(slaves, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile, Replication: mode}),
+		Groups: pair(slaves, pocketmq.BrokerConfig{Retention: restoreRetention, CommitLogFileSize: smallFile, Replication: mode}),
 		Topics: map[string]int{"filler": 1}, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
@@ -31,7 +31,7 @@ func keptT(t *testing.T, slaves int, mode pocketmq.ReplicationMode) (*pocketmq.C
 	fillT(t, c, 0, 1)
 	commitAtMember(t, c, 0, 1)
 	fillLog(t, c)
-	time.Sleep(time.Hour + pastRetention)
+	time.Sleep(restoreRetention + pastRetention)
 	return c, log
 }
 
@@ -81,7 +81,7 @@ func TestAMasterRestoresItsTopicsBeforeItsOffsets(t *testing.T) {
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "empty", ReadQueues: 1}))
 		require.NoError(t, c.Admin().SetOffset(ctx, "g", queue("empty", "broker-a", 0), 0))
 		fillLog(t, c)
-		time.Sleep(time.Hour + pastRetention)
+		time.Sleep(restoreRetention + pastRetention)
 		require.NoError(t, errors.Join(c.Broker("broker-a", 1).Close(), c.Broker("broker-a", 2).Close()))
 		removeFiles(t, c.Broker("broker-a", 1), "config/topics.json*")
 		restartWithout(t, c, "[tc]o[pn]*") // topics and consumerOffset
@@ -97,7 +97,7 @@ func TestAMasterRestoresItsTopicsBeforeItsOffsets(t *testing.T) {
 
 func TestAMasterThatLostItsTailDoesNotWaitForTheTablesOfARestartedSlave(t *testing.T) {
 	t.Parallel()
-	for tail, idle := range map[string]time.Duration{"a part of its log": 0, "its whole log": time.Hour + pastRetention} {
+	for tail, idle := range map[string]time.Duration{"a part of its log": 0, "its whole log": restoreRetention + pastRetention} {
 		t.Run(tail, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				ctx := t.Context()
@@ -135,7 +135,7 @@ func TestAMasterWhoseBackupTheSlavesLogDoesNotContinueWaitsForAChoice(t *testing
 				c, _ := keptT(t, 1, pocketmq.AsyncReplication)
 				backup := backUp(t, c)
 				fillLog(t, c)
-				time.Sleep(time.Hour + pastRetention)
+				time.Sleep(restoreRetention + pastRetention)
 				end, master := written(c, 1), c.Broker("broker-a", 0)
 				require.NoError(t, errors.Join(master.Close(), os.RemoveAll(master.Dir()), os.Rename(filepath.Join(backup, "broker-a-0"), master.Dir())))
 				require.NoError(t, c.Restart(ctx, "broker-a", 0))
@@ -182,7 +182,7 @@ func TestAMasterDeletesNothingWhileItRestoresItsLog(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx, log := t.Context(), new(lockedBuffer)
 		c := run(t, pocketmq.ClusterConfig{
-			Groups: pair(1, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile}),
+			Groups: pair(1, pocketmq.BrokerConfig{Retention: restoreRetention, CommitLogFileSize: smallFile}),
 			Topics: map[string]int{"filler": 1}, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil)),
 		})
 		fillLog(t, c)
@@ -197,7 +197,7 @@ func TestAMasterDeletesNothingWhileItRestoresItsLog(t *testing.T) {
 		require.NoError(t, errors.Join(os.RemoveAll(master.Dir()), os.Rename(filepath.Join(backup, "broker-a-0"), master.Dir())))
 		require.NoError(t, c.Restart(ctx, "broker-a", 0))
 		c.Links().Delay("broker-a/1", "broker-a/0", 200*time.Millisecond)
-		time.Sleep(time.Hour + pastRetention)
+		time.Sleep(restoreRetention + pastRetention)
 		require.NoError(t, c.Restart(ctx, "broker-a", 1))
 		time.Sleep(5 * time.Minute)
 		in := receiving(t, c, "T")

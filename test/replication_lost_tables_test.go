@@ -14,8 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
+
+// restoreRetention outlasts the steps of a test of restores. Idle replicas make each virtual minute slow.
+var restoreRetention = testenv.Size(12*time.Minute, time.Hour)
 
 // restartWithout kills broker-a/0, and restarts it without the files in its config directory that match a pattern.
 func restartWithout(t *testing.T, c *pocketmq.Cluster, pattern string) {
@@ -37,7 +41,7 @@ func removeFiles(t *testing.T, b *pocketmq.Broker, pattern string) {
 // masterWithout returns a pair whose slave is stopped, and whose master has lost the files that match a pattern.
 // Retention has cut the queue of T. Group g has consumed all but its last message, which is "200".
 func masterWithout(t *testing.T, pattern string, strict bool) *pocketmq.Cluster {
-	broker := pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile}
+	broker := pocketmq.BrokerConfig{Retention: restoreRetention, CommitLogFileSize: smallFile}
 	c := run(t, pocketmq.ClusterConfig{Groups: pair(1, broker), Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Strict: strict})
 	fillT(t, c, 0, 1)
 	co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("g")})
@@ -45,7 +49,7 @@ func masterWithout(t *testing.T, pattern string, strict bool) *pocketmq.Cluster 
 	fillT(t, c, 1, 199)
 	time.Sleep(time.Minute)
 	require.NoError(t, co.Close())
-	time.Sleep(time.Hour + pastRetention) // the log no longer has the group's records
+	time.Sleep(restoreRetention + pastRetention) // the log no longer has the group's records
 	fillT(t, c, 200, 1)
 	time.Sleep(time.Minute)
 	require.NoError(t, c.Kill("broker-a", 1))
@@ -118,7 +122,7 @@ func TestAMasterThatAwaitsOnlyItsOffsetsRefusesOnlyWhatReadsThem(t *testing.T) {
 // the change's records. Before it, group g had consumed 20 messages of T.
 func afterForgottenChange(t *testing.T, slaves int, failover bool, change func(*pocketmq.Admin)) (*pocketmq.Cluster, *lockedBuffer) {
 	log := new(lockedBuffer)
-	broker := pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile, Failover: failover}
+	broker := pocketmq.BrokerConfig{Retention: restoreRetention, CommitLogFileSize: smallFile, Failover: failover}
 	c := run(t, pocketmq.ClusterConfig{
 		Groups: pair(slaves, broker), Topics: map[string]int{"filler": 1}, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
@@ -132,7 +136,7 @@ func afterForgottenChange(t *testing.T, slaves int, failover bool, change func(*
 	}
 	change(c.Admin())
 	fillLog(t, c)
-	time.Sleep(time.Hour + pastRetention)
+	time.Sleep(restoreRetention + pastRetention)
 	return c, log
 }
 
@@ -201,14 +205,14 @@ func TestAStaleSlaveDoesNotReplaceTheSettingsOfABackupFile(t *testing.T) {
 
 func TestAStaleSlaveSuppliesTheLastChangeThatABackupFileLacks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		ctx, broker := t.Context(), pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile}
+		ctx, broker := t.Context(), pocketmq.BrokerConfig{Retention: restoreRetention, CommitLogFileSize: smallFile}
 		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, broker), Topics: map[string]int{"filler": 1}, Dir: t.TempDir()})
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: -1}))
 		time.Sleep(time.Minute)
 		require.NoError(t, c.Broker("broker-a", 1).Close())
 		fillLog(t, c)
-		time.Sleep(time.Hour + pastRetention)
+		time.Sleep(restoreRetention + pastRetention)
 		restartWithout(t, c, "topics.json")
 		require.NoError(t, c.Restart(ctx, "broker-a", 1))
 		time.Sleep(time.Minute)
@@ -287,12 +291,12 @@ func TestAMasterRestoresNoTableFromASlaveThatLacksIt(t *testing.T) {
 					bubble(t, func(t *testing.T) {
 						ctx, log := t.Context(), new(lockedBuffer)
 						c := run(t, pocketmq.ClusterConfig{
-							Groups: pair(2, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile, Failover: failover}),
+							Groups: pair(2, pocketmq.BrokerConfig{Retention: restoreRetention, CommitLogFileSize: smallFile, Failover: failover}),
 							Topics: map[string]int{"filler": 1}, Dir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(log, nil)),
 						})
 						require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
 						fillLog(t, c)
-						time.Sleep(time.Hour + pastRetention)
+						time.Sleep(restoreRetention + pastRetention)
 						fillT(t, c, 0, 1)
 						require.NoError(t, errors.Join(c.Broker("broker-a", 1).Close(), c.Broker("broker-a", 2).Close()))
 						removeFiles(t, c.Broker("broker-a", 1), pattern)
@@ -348,13 +352,13 @@ func TestASlaveThatStillCopiesTheTablesIsNotInSyncWithAnEmptyLog(t *testing.T) {
 func withReplacedSlave(t *testing.T, slaves int) *pocketmq.Cluster {
 	ctx := t.Context()
 	c := run(t, pocketmq.ClusterConfig{
-		Groups: pair(slaves, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: smallFile, Failover: true}),
+		Groups: pair(slaves, pocketmq.BrokerConfig{Retention: restoreRetention, CommitLogFileSize: smallFile, Failover: true}),
 		Topics: map[string]int{"filler": 1}, Dir: t.TempDir(),
 	})
 	require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
 	require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
 	fillLog(t, c)
-	time.Sleep(time.Hour + pastRetention)
+	time.Sleep(restoreRetention + pastRetention)
 	fillT(t, c, 0, 10)
 	commitAtMember(t, c, 0, 1)
 	commitAtMember(t, c, 0, 7)

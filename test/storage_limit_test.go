@@ -236,7 +236,7 @@ func TestALongOutageAtMaxBytesDoesNotStopTheConsumer(t *testing.T) {
 				var calls, handled atomic.Int64
 				co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, LiteTopics: tc.names > 0, MaxReconsume: 1 << 30,
 					Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
-						if calls.Add(1) < testenv.Size[int64](5000, 50000) {
+						if calls.Add(1) < testenv.Size[int64](2000, 50000) {
 							return pocketmq.RetryIn(errTrial, time.Second)
 						}
 						handled.Add(1)

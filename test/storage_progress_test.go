@@ -354,6 +354,7 @@ func TestAConsumerResumesTheDiscardedTransactionsOfAFullBroker(t *testing.T) {
 }
 
 func TestDiscardedTransactionsAreResumedAboveALoweredLimit(t *testing.T) {
+	skipUnlessLong(t)
 	eachInBubble(t, map[string]string{"plain": "", "lite": "name"}, func(t *testing.T, liteTopic string) {
 		const count = 12
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "unread": 1},

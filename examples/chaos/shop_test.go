@@ -10,8 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
+
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 type shopTest func(*testing.T, *assert.Assertions, *pocketmq.Cluster, *shop)
 
@@ -134,8 +137,8 @@ func TestChaosFindsEachBug(t *testing.T) {
 	})
 }
 
-func TestCorrectionsPass200Seeds(t *testing.T) {
-	for seed := range 200 {
+func TestCorrectionsPassManySeeds(t *testing.T) {
+	for seed := range testenv.Size(10, 200) {
 		run(t, "", strconv.Itoa(seed), nil, orderIsChargedOnce, statusIsTrackedInOrder, refundIsPublished, receiptsAreSent, orderIsShipped)
 	}
 }

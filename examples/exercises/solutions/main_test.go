@@ -17,7 +17,7 @@ func TestEachSolutionPasses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var out strings.Builder
-			code := judge.Run(t, "x", solutions(), []string{name, "-lang", "en", "-seeds", testenv.Size("5", "200")}, &out)
+			code := judge.Run(t, "x", solutions(), []string{name, "-lang", "en", "-seeds", testenv.Size("2", "200")}, &out)
 			assert.Zero(t, code)
 			assert.Contains(t, out.String(), "PASS")
 			t.Log(out.String())
