@@ -358,7 +358,7 @@ func TestEveryFlippedByteOfADerivedFileIsDetectedOrHarmless(t *testing.T) {
 		data, err := os.ReadFile(filepath.Join(original.Dir, name))
 		require.NoError(t, err)
 		for at := range sweep(data) {
-			if at%vfs.BlockSize >= 32 && at%every > 0 {
+			if at%vfs.BlockSize >= 32 && at%every > 0 || !testenv.Sample(4) {
 				continue
 			}
 			flipped := append([]byte{}, data...)

@@ -253,6 +253,7 @@ func TestAMessageThatCanNeverFitIsToldSo(t *testing.T) {
 
 // Their errors make the dead letters larger than the messages.
 func TestResendingDrainsABacklogWhoseDeadLettersDoNotFit(t *testing.T) {
+	skipUnlessLong(t)
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, keeping(0))
 		var handled atomic.Int64

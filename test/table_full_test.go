@@ -53,6 +53,7 @@ func TestAFullBrokerFreesSupersededAndDeletedValues(t *testing.T) {
 
 // Its keys are so long that the tombstones are as large as the values.
 func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
+	skipUnlessLong(t)
 	bubble(t, func(t *testing.T) {
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, MaxBytes: 6 << 20, CompactedTopics: map[string]int{"KV": 2}}
 		var c *pocketmq.Cluster

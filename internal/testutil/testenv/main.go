@@ -14,7 +14,12 @@ import (
 // It collects garbage less often, because the tests' heaps are small. A quick run without
 // TMPDIR also keeps temporary files in memory where it can: creating and syncing files on a
 // disk takes a third of the tests' time.
+//
+// go test does not cache the result. It would log each file that the tests open, and then take
+// minutes to check that log.
 func Main(m interface{ Run() int }) {
+	flag.Parse()
+	must(flag.Set("test.testlogfile", ""))
 	debug.SetGCPercent(400)
 	if root := memoryDir(); root != "" && !Long() && os.Getenv("TMPDIR") == "" {
 		if dir, err := os.MkdirTemp(root, "pocketmq-test-"); err == nil { // otherwise the disk will do
