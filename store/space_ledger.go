@@ -19,6 +19,7 @@ type ledger struct {
 		sync.Mutex
 		state   *spaceState
 		unseen  []admitted // oldest first; the last one grows
+		overlap int64      // bytes of unseen that were admitted during the measurement, which may include them
 		step    cleaningStep
 		fanOut  int64 // the largest of any cost or survey
 		refusal refusal
@@ -145,6 +146,9 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 			continue
 		case p == ForCleaning || l.mayUseLastBytes(state.floors[i], k, p, serves):
 			free += l.reserve.Lent()
+			if state.floors[i].deficit == noDeficit { // the other appends have left this share, even if they count twice
+				free += l.mu.overlap
+			}
 			floor = fitFloor(k.bytes)
 		default:
 			floor = max(state.floors[i].of(p, k)+unseen.later+k.later+k.bytes, l.stepFloor(lim, free, k))
@@ -261,6 +265,7 @@ func (l *ledger) publish(state *spaceState, written, dispatched int64) {
 	if len(l.mu.unseen) == 0 {
 		l.mu.unseen = append(l.mu.unseen, admitted{})
 	}
+	l.mu.overlap = l.unseenLocked().bytes
 }
 
 // state returns the last measurement. It has no limits before the first.

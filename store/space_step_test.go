@@ -273,3 +273,28 @@ func TestAFailedCheckpointReturnsItsSpace(t *testing.T) {
 	require.ErrorIs(t, err, assert.AnError)
 	assert.NoFileExists(t, filepath.Join(dir, checkpointName+tempSuffix))
 }
+
+// Such a measurement sees the bytes on the disk, and the ledger counts them too.
+func TestAppendsDuringAMeasurementRefuseNoDeletion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const appended = 1200 // KiB
+		d := newLogDisk(t)
+		d.put("a", 10, 16)
+		d.leave(2000)
+		first, second := make(chan struct{}), make(chan struct{})
+		defer close(second)
+		d.probing.Store(&first)
+		d.size.Add(-appended << 10)
+		d.DeleteExpired()
+		synctest.Wait()
+		d.size.Add(appended << 10)
+		for range appended / 16 {
+			require.NoError(t, d.try("a", 16, AppendOptions{Purpose: ForDelivery}))
+		}
+		d.probing.Store(&second)
+		close(first)
+		synctest.Wait()
+
+		assert.NoError(t, d.try("c", 1, AppendOptions{Purpose: ForCleaning}))
+	})
+}

@@ -82,6 +82,8 @@ const (
 	largestBody = 4 << 20
 	// manyKeys of one or two characters take about four times as much in the index as in the log.
 	manyKeys = 600
+	// indexedKeyBytes is an entry of the key index.
+	indexedKeyBytes = 12
 	// longestWait is the longest delay of a message or a retry.
 	longestWait = 4 * time.Minute
 	// transactionImmunity is the time before the first check.

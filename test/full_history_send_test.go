@@ -50,7 +50,6 @@ func (h *fullHistory) sendSome() { h.sendBytes(h.rng.Int64N(h.room() / 4)) }
 func (h *fullHistory) sendBytes(bytes int64) {
 	const (
 		recordBytes    = 200 // besides the body
-		keyBytes       = 12  // in the index
 		batchBytes     = 16 << 10
 		bytesPerSecond = 512 << 10
 	)
@@ -72,7 +71,7 @@ func (h *fullHistory) sendBytes(bytes int64) {
 			refused++
 			continue
 		}
-		cost := int64(count * (m.size + recordBytes + h.mix.Keys*keyBytes))
+		cost := int64(count * (m.size + recordBytes + h.mix.Keys*indexedKeyBytes))
 		accepted += count
 		bytes -= cost
 		if h.mix.OnDisk || !h.mix.Bursts { // FreeBytes cannot stop a burst as a real disk does

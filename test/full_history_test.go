@@ -485,7 +485,7 @@ func (h *fullHistory) refill() {
 		wanted /= int64(1 + max(len(h.lightQueues()), 1))
 	}
 	h.rec.Op("send a new backlog of %d KiB", wanted>>10)
-	for sent := int64(0); sent < wanted; sent += int64(m.size) {
+	for sent := int64(0); sent < wanted; sent += int64(m.size + h.mix.Keys*indexedKeyBytes) {
 		if !h.within(deadline, func() bool { return h.send(m, 1) }) {
 			h.t.Fatalf("only %d of %d KiB fit %v after all was finished", sent>>10, wanted>>10, refillTime)
 		}
