@@ -55,7 +55,8 @@ func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 // queues, but may not be consumed yet: see WaitConsumed.
 //
 // Errors: ErrNotMaster if a broker group has no running master, ErrInvalidConfig for a
-// negative d, ErrClosed, and ctx's error. Part of d may have passed then.
+// negative d, ErrTimeout if a due message or dead letter waits for space, ErrClosed, and ctx's
+// error. Part of d may have passed then.
 func (c *Cluster) FastForward(ctx context.Context, d time.Duration) error {
 	_, err := c.FastForwardAndReport(ctx, d)
 	return err

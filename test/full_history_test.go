@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
@@ -299,7 +300,21 @@ func (h *fullHistory) fastForward() {
 		h.sleep(transactionImmunity)
 	}
 	h.rec.Op("fast-forward")
-	require.NoError(h.t, h.c.FastForward(h.t.Context(), time.Minute))
+	err := h.c.FastForward(h.t.Context(), time.Minute)
+	for range 10 { // a popped message that is due as a dead letter may wait for the deletion of others
+		if !errors.Is(err, pocketmq.ErrTimeout) || !h.keepsDeadLetters() {
+			break
+		}
+		h.deleteDeadLetters()
+		h.sleep(refusalTime)
+		err = h.c.FastForward(h.t.Context(), time.Minute)
+	}
+	require.NoError(h.t, err)
+}
+
+func (h *fullHistory) keepsDeadLetters() bool {
+	kept := h.c.Broker("broker-a", 0).Status().Kept
+	return slices.ContainsFunc(kept, func(k pocketmq.KeptMessages) bool { return message.IsDLQTopic(k.Topic) })
 }
 
 // kill leaves the clients running. For every second seed it is a power failure.
