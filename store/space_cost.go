@@ -43,6 +43,8 @@ type cost struct {
 	// copiedKeys is the index entries of copies that bytes lacks. They count once the batch is
 	// admitted, because a share is only certain to hold its records.
 	copiedKeys int64
+	// resumes marks a resumed transaction. Its original stays until a consumer has finished it.
+	resumes bool
 }
 
 // costOf returns the cost of a batch. The later cost of a delivery was admitted with its message,
@@ -72,6 +74,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		case waits:
 			k.later += waitingBytes + c.waitingCost(record)
 			k.fanOut = max(k.fanOut, fanOutOf(record))
+			k.resumes = p == ForReplacement && !isOutcomeTopic(destinationOf(record))
 		case !c.keeps():
 			continue
 		case r.light > 0:

@@ -129,6 +129,8 @@ type floors struct {
 	outcome, replacement, delivery, receipt int64
 	// postponement is for a delivery that has a later cost. It makes a retry or a dead letter wait again.
 	postponement int64
+	// untilDeficit is the growth after which a measurement would refuse replacements.
+	untilDeficit int64
 
 	gain    int64 // the least gain that is worth cleaning
 	room    int64 // that they assume
@@ -152,7 +154,8 @@ func (l limit) floors(ld load, room int64) floors {
 	f.room = room
 	missing := sh.belowOutcomes() - l.room(ld)
 	f.replacement, f.postponement = f.delivery, f.delivery
-	if missing > l.unit()/4 {
+	f.untilDeficit = l.unit()/4 - missing
+	if f.untilDeficit < 0 {
 		f.replacement = unreachableFloor
 	}
 	// The shares of a disk would shrink until no waiting message could be delivered. A few that wait for long stop no others.
