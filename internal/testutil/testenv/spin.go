@@ -20,8 +20,11 @@ const (
 	maxBeats = int64(30 * 24 * time.Hour / beatInterval)
 )
 
-// spinLimit is the CPU time that the process may use within one beatInterval of a bubble.
+// spinLimit is the CPU time that a bubble may use within one beatInterval.
 var spinLimit = 30 * time.Second
+
+// bubbles counts the running ones, which share the CPU time of the process.
+var bubbles atomic.Int64
 
 // Bubble runs f in virtual time, and panics if a goroutine of the bubble spins. A bubble's clock
 // stands still while one of its goroutines runs, so no timeout inside it can notice that. The
@@ -30,6 +33,8 @@ var spinLimit = 30 * time.Second
 // It ends the process, because nothing else stops that goroutine.
 func Bubble(t *testing.T, run *Run, f func(*testing.T)) {
 	w := &watchdog{test: t.Name(), run: run}
+	bubbles.Add(1)
+	defer bubbles.Add(-1)
 	done := make(chan struct{})
 	defer close(done)
 	go w.watch(done)
@@ -73,7 +78,8 @@ func (w *watchdog) watch(done <-chan struct{}) {
 		}
 		lastBeats, lastUsed := beats, used
 		beats, used = w.beats.Load(), cpuTime()
-		stalled += min(used-lastUsed, interval) // at most one core, because other tests use the rest
+		share := (used - lastUsed) / time.Duration(max(bubbles.Load(), 1))
+		stalled += min(share, interval) // at most one core, because other tests use the rest
 		if beats != lastBeats || beats == maxBeats {
 			stalled = 0
 		}
