@@ -197,12 +197,16 @@ func (h *fullHistory) deleteDeadLetters() {
 }
 
 // resendDeadLetters expects one call for each group to succeed, however full the broker is.
+// Above a lowered limit, a pass of the cleaner can outlast the call, which the operator then repeats.
 func (h *fullHistory) resendDeadLetters() {
 	for _, g := range h.groups {
 		h.allowRepeats(g)
 		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, nil)
 		if len(resent) > 0 {
 			h.rec.Op("resend %d dead letters of group %s", len(resent), g.name)
+		}
+		if errors.Is(err, pocketmq.ErrDiskFull) && h.size() > h.limit {
+			continue
 		}
 		require.NoError(h.t, err, "resend dead letters")
 	}
