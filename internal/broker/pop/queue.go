@@ -87,6 +87,7 @@ func (q *queue) all() iter.Seq[entry] {
 // apply applies the change at a position.
 func (q *queue) apply(c *change, position int64) {
 	acknowledged := c.acknowledges()
+	acknowledgesFirst := acknowledged && len(q.entries) > 0 && slices.Contains(c.closed, q.entries[0].offset)
 	if c.next > q.next {
 		q.pulledTo, q.replayed = 0, false
 	}
@@ -118,7 +119,7 @@ func (q *queue) apply(c *change, position int64) {
 		q.entries = q.entries[1:]
 	}
 	q.early = slices.DeleteFunc(q.early, func(offset int64) bool { return offset < q.committed() || q.find(offset) != nil })
-	if acknowledged && q.open > 0 && q.entries[0].behind {
+	if acknowledgesFirst && q.open > 0 && q.entries[0].behind {
 		first := q.entries[0] // the consumer has reached it
 		first.behind = false
 		q.lease(first)
