@@ -11,7 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/controller"
+	"github.com/pocketmq/pocketmq/internal/cluster/controller"
 	"github.com/pocketmq/pocketmq/internal/faultinject/faulttarget"
 	"github.com/pocketmq/pocketmq/internal/faultinject/inject"
 	"github.com/pocketmq/pocketmq/internal/node"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/pocketmq/pocketmq/fault"
 	"github.com/pocketmq/pocketmq/internal/client/produce"
+	"github.com/pocketmq/pocketmq/internal/cluster/clusterwait"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
-	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
 	"github.com/pocketmq/pocketmq/message"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/disk/lastrun"
-	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/internal/node/inprocess"
 	"github.com/pocketmq/pocketmq/internal/transport/memnet"
 	"github.com/pocketmq/pocketmq/protocol"

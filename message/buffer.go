@@ -3,7 +3,7 @@ package message
 import (
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/bufpool"
+	"github.com/pocketmq/pocketmq/internal/concurrency/bufpool"
 )
 
 // textChunk is the size of the allocations that the strings of an ExtBuffer's messages share.

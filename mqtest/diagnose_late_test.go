@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/wait/testwait"
+	"github.com/pocketmq/pocketmq/internal/cluster/testwait"
 )
 
 func TestAGroupOnTCPHasTheWholeTimeoutToStart(t *testing.T) {

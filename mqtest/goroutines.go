@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/cluster/clusterwait"
 )
 
 // endWithin is how long goroutines may take to end after Close has joined

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/cluster/clusterwait"
 )
 
 const exampleProfile = `goroutine profile: total 9

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cluster/testwait"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
-	"github.com/pocketmq/pocketmq/internal/wait/testwait"
 	"github.com/pocketmq/pocketmq/message"
 )
 

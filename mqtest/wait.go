@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
-	"github.com/pocketmq/pocketmq/internal/wait/testwait"
+	"github.com/pocketmq/pocketmq/internal/cluster/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/cluster/testwait"
 )
 
 // virtualTimeout is how long the helpers wait in a bubble. It outlasts 16 retries at the default

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/bufpool"
-	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
+	"github.com/pocketmq/pocketmq/internal/concurrency/bufpool"
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 )
 
 // Limits of one connection.

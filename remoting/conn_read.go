@@ -10,7 +10,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/bufpool"
+	"github.com/pocketmq/pocketmq/internal/concurrency/bufpool"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"unsafe"
 
-	"github.com/pocketmq/pocketmq/internal/bufpool"
+	"github.com/pocketmq/pocketmq/internal/concurrency/bufpool"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // speaksGRPC reports whether the client of a new link speaks gRPC, with TLS or without. It

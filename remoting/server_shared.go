@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/faultinject/faulttarget"
-	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
+	"github.com/pocketmq/pocketmq/internal/linkfault"
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

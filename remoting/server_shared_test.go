@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

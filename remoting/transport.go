@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/pocketmq/pocketmq/internal/faultinject/faulttarget"
-	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
+	"github.com/pocketmq/pocketmq/internal/linkfault"
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/node/inprocess"
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

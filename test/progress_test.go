@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/wait/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/cluster/clusterwait"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -24,8 +24,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

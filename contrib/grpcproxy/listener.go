@@ -5,7 +5,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // limitedListener accepts up to maxConnections. To make room it closes the longest idle one, whose

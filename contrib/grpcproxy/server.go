@@ -19,8 +19,8 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/node/startopt"
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
 )
 
 // Limits of a Server. docs/reference/grpc.md lists them.

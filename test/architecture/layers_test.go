@@ -16,11 +16,11 @@ import (
 // and may import its own layer and the lower ones. DESIGN.md draws them.
 var layers = [][]string{
 	{"cmd", "internal/cli", "examples", "test", "internal/testutil"},
-	{"contrib", "mqtest", "migrate", "internal/wait/testwait"},
+	{"contrib", "mqtest", "migrate", "internal/cluster/testwait"},
 	{"."},
-	{"internal/wait", "internal/controller", "internal/client/admin"},
+	{"internal/cluster", "internal/client/admin"},
 	{"internal/broker", "internal/namesrv", "internal/client"},
-	{"remoting", "internal/transport", "internal/node", "internal/access", "internal/faultinject", "internal/disk", "internal/rocketmq/apache", "internal/rocketmq/dropin"},
+	{"remoting", "internal/transport", "internal/listen", "internal/linkfault", "internal/node", "internal/access", "internal/faultinject", "internal/disk", "internal/rocketmq/apache", "internal/rocketmq/dropin"},
 	components,
 	{"message", "acl"},
 	basics,
@@ -30,7 +30,7 @@ var layers = [][]string{
 var components = []string{"store", "ha", "protocol", "rebalance", "fault", "filter"}
 
 // basics know none of the library's types.
-var basics = []string{"internal/rocketmq", "internal/text", "internal/concurrency", "internal/bufpool", "internal/disk/vfs", "internal/disk/abspath", "internal/access/addrpattern"}
+var basics = []string{"internal/rocketmq", "internal/text", "internal/concurrency", "internal/disk/vfs", "internal/disk/abspath", "internal/access/addrpattern"}
 
 // brokerRows orders the packages in internal/broker from the top down. Each may import only lower rows.
 var brokerRows = [][]string{

@@ -14,7 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	ports "github.com/pocketmq/pocketmq/internal/transport/listen"
+	ports "github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // PortFlags configure a port that is shared, or forwarded under another number.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/controller"
+	"github.com/pocketmq/pocketmq/internal/cluster/controller"
 	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 	"github.com/pocketmq/pocketmq/store"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // grpcServer is a running gRPC endpoint. A nil one stands for none.

@@ -14,7 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/contrib/prometheus"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // webServer serves a console.

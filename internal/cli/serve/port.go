@@ -15,9 +15,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
-	"github.com/pocketmq/pocketmq/internal/transport/listen"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/bufpool"
+	"github.com/pocketmq/pocketmq/internal/concurrency/bufpool"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )

@@ -17,7 +17,7 @@ func TestEveryGoNameThatReachesOtherUsersHasARule(t *testing.T) {
 	goName := regexp.MustCompile(`\b(\w*Config|\w+Options|Admin|Cluster|Message)\.[A-Z]\w+`)
 	goOnly := []string{"ProducerConfig.MaxInFlight", "ProducerConfig.CheckTransaction", "NameServerConfig.Dir"}
 	root := os.DirFS("../../..")
-	for dir := range strings.FieldsSeq(`message migrate internal/broker internal/client internal/controller internal/namesrv internal/wait`) {
+	for dir := range strings.FieldsSeq(`message migrate internal/broker internal/client internal/cluster internal/namesrv`) {
 		require.NoError(t, fs.WalkDir(root, dir, func(path string, _ fs.DirEntry, err error) error {
 			if path == "internal/client/consume" || path == "internal/client/table" {
 				return fs.SkipDir // only Go programs see their texts

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/faultinject/faulttarget"
-	"github.com/pocketmq/pocketmq/internal/faultinject/linkfault"
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 )
 
 // link is the effect of one version of the rules on one session. It is immutable.

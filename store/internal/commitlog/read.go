@@ -5,7 +5,7 @@ import (
 
 	"github.com/tidwall/wal"
 
-	"github.com/pocketmq/pocketmq/internal/bufpool"
+	"github.com/pocketmq/pocketmq/internal/concurrency/bufpool"
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )

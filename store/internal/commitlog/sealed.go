@@ -8,7 +8,7 @@ import (
 	"math"
 	"runtime"
 
-	"github.com/pocketmq/pocketmq/internal/bufpool"
+	"github.com/pocketmq/pocketmq/internal/concurrency/bufpool"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 

@@ -5,4 +5,4 @@ s#/internal/(brokerlist)"#/internal/namesrv/\1"#
 s#/internal/(metrics)"#/internal/node/\1"#
 s#/internal/(statefile|vfs)"#/internal/disk/\1"#
 s#/internal/(lite|originprops)"#/internal/rocketmq/\1"#
-s#/internal/(clusterwait)"#/internal/wait/\1"#
+s#/internal/(clusterwait)"#/internal/cluster/\1"#

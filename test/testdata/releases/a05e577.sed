@@ -11,4 +11,4 @@ s|^\t\trequire.EqualValues\(t, 50.*|&; links(t, c).HealAll()|
 s#/internal/(metrics)"#/internal/node/\1"#
 s#/internal/(statefile|vfs)"#/internal/disk/\1"#
 s#/internal/(originprops)"#/internal/rocketmq/\1"#
-s#/internal/(clusterwait)"#/internal/wait/\1"#
+s#/internal/(clusterwait)"#/internal/cluster/\1"#
