@@ -42,18 +42,26 @@ const (
 // do not stop sends, and a dead letter does not return to its handler.
 func TestFullBrokerHistories(t *testing.T) {
 	t.Parallel()
-	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 100)), func(t *testing.T, rec *testenv.Run) {
-		h := newFullHistory(t, rec, drawFullMix)
-		h.fill()
-		for _, operation := range h.drawOperations() {
-			operation()
-			h.sleep(pick(h.rng, []time.Duration{0, time.Second, 12 * time.Second}))
-		}
-		h.drain()
-		h.sendLargest()
-		h.refill()
-		check(t, h.c)
-	})
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 100)), runFullHistory)
+}
+
+// In this seed, messages of a stopped group expire between those that a lite topic keeps.
+func TestExpiredMessagesBetweenKeptLiteMessagesAreReported(t *testing.T) {
+	t.Parallel()
+	testenv.Histories(t, []uint64{1779}, runFullHistory)
+}
+
+func runFullHistory(t *testing.T, rec *testenv.Run) {
+	h := newFullHistory(t, rec, drawFullMix)
+	h.fill()
+	for _, operation := range h.drawOperations() {
+		operation()
+		h.sleep(pick(h.rng, []time.Duration{0, time.Second, 12 * time.Second}))
+	}
+	h.drain()
+	h.sendLargest()
+	h.refill()
+	check(t, h.c)
 }
 
 // fullHistory is one run. Only the test's goroutine operates and sends.

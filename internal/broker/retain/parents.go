@@ -94,10 +94,22 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			for id, end := range ends {
 				q := store.QueueID{Topic: parent, ID: id}
 				holds[q] = store.Rule{From: holds[q].From, SparseTo: end, Needed: needed[id]}
+				if p.Meta.MaxAge(parent) > 0 { // other groups may not have consumed the expired messages
+					holds[q] = withReportedGaps(holds[q])
+				}
 			}
 		}
 	}
 	return holds
+}
+
+// withReportedGaps returns a sparse hold as ranges, because the store reports only the gaps between those.
+func withReportedGaps(sparse store.Rule) store.Rule {
+	var needed ranges
+	for _, offset := range sparse.Needed {
+		needed = append(needed, store.Range{Min: offset, Max: offset + 1})
+	}
+	return store.Rule{From: sparse.From, SparseTo: sparse.From, Within: needed.union(rangeFrom(sparse.SparseTo))}
 }
 
 // lister finds lite messages in their parents. It reads each record only once.
