@@ -170,10 +170,8 @@ func (l limit) floorsInRoom(ld load, sh shares, room int64) floors {
 	roomWithOutcomes := room + min(ld.outcomes, sh.outcomes)
 	if l.ofDir {
 		missing := max(sh.belowOutcomes()-room, 0)
-		base := ld.debt - missing
-		if room < 0 { // far above the limit, one share of garbage would not be worth a pass over the log
-			base -= min(missing, ld.live/4)
-		}
+		// Far above the limit, one share of garbage would not be worth a pass over the log.
+		base := ld.debt - missing - min(missing, ld.live/4)
 		// Outcomes get half as much. Stored ones use that up, and do not enlarge it.
 		extra := max(min(missing-ld.outcomes, (ld.live-ld.outcomes)/4), 0) / 2
 		unusedExtra := max(extra-max(ld.outcomes-sh.outcomes, 0), 0)

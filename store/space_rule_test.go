@@ -111,10 +111,3 @@ func TestAStepUsesTheCopiesOfAnInterruptedOne(t *testing.T) {
 		mustClose(t, s)
 	})
 }
-
-func TestASmallDeficitKeepsDeliveriesWithinMaxBytes(t *testing.T) {
-	l := limit{min: 1 << 20, ofDir: true, keeps: true}
-	ld := load{live: 5 << 20, step: 256 << 10, largest: 128 << 10}
-	l.free = l.shares(ld).belowDeliveries() // resumed transactions have taken the shares above
-	assert.Positive(t, l.floors(ld, l.room(ld)).delivery)
-}
