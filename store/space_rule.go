@@ -129,8 +129,9 @@ type floors struct {
 	outcome, replacement, delivery, receipt int64
 	// postponement is for a delivery that has a later cost. It makes a retry or a dead letter wait again.
 	postponement int64
-	// untilDeficit is the growth after which a measurement would refuse replacements.
-	untilDeficit int64
+	// resumable is the growth after which resumed transactions are refused. They become ordinary
+	// messages, which may fail, so they must leave the unused share of outcomes.
+	resumable int64
 
 	gain    int64 // the least gain that is worth cleaning
 	room    int64 // that they assume
@@ -154,8 +155,8 @@ func (l limit) floors(ld load, room int64) floors {
 	f.room = room
 	missing := sh.belowOutcomes() - l.room(ld)
 	f.replacement, f.postponement = f.delivery, f.delivery
-	f.untilDeficit = l.unit()/4 - missing
-	if f.untilDeficit < 0 {
+	f.resumable = l.unit()/4 - missing - max(sh.outcomes-ld.outcomes, 0)
+	if missing > l.unit()/4 {
 		f.replacement = unreachableFloor
 	}
 	// The shares of a disk would shrink until no waiting message could be delivered. A few that wait for long stop no others.
@@ -171,7 +172,11 @@ func (l limit) floorsInRoom(ld load, sh shares, room int64) floors {
 	if l.ofDir {
 		missing := max(sh.belowOutcomes()-room, 0)
 		// Far above the limit, one share of garbage would not be worth a pass over the log.
-		base := ld.debt - missing - min(missing, ld.live/4)
+		moreGarbage := min(missing, ld.live/4)
+		if room >= 0 { // the live records fit the limit, so speed is no reason to exceed it
+			moreGarbage = min(moreGarbage, max(sh.cleaning-missing, 0))
+		}
+		base := ld.debt - missing - moreGarbage
 		// Outcomes get half as much. Stored ones use that up, and do not enlarge it.
 		extra := max(min(missing-ld.outcomes, (ld.live-ld.outcomes)/4), 0) / 2
 		unusedExtra := max(extra-max(ld.outcomes-sh.outcomes, 0), 0)
