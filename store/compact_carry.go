@@ -222,13 +222,15 @@ func (c *carrier) move(needs []need, upTo int64, why DeletionReason) (errs error
 	}
 	r := &removal{why: why, rules: c.retention.rules(), below: below}
 	errs = errors.Join(errs, c.retention.admit(r))
-	c.retention.reportGaps(needs, upTo, floors, r)
+	needs = slices.DeleteFunc(needs, func(e need) bool {
+		_, copied := floors[e.q]
+		keepsMoreThanCopied := max(below[e.q], e.q.Readable().Min) < e.from // its rule has changed
+		return !copied || keepsMoreThanCopied
+	})
+	c.retention.reportGaps(r, needs, upTo, floors)
 	for _, e := range needs {
-		floor, copied := floors[e.q]
-		from := max(e.from, e.q.Readable().Min)
-		if copied && from == max(below[e.q], e.q.Readable().Min) { // else a rule has begun to keep more than was copied
-			errs = errors.Join(errs, c.queues.UnlessDropped(e.q, c.sweep(e.q, consumequeue.Sweep{UpTo: upTo, Floor: floor, From: from})))
-		}
+		sweep := consumequeue.Sweep{UpTo: upTo, Floor: floors[e.q], From: max(e.from, e.q.Readable().Min)}
+		errs = errors.Join(errs, c.queues.UnlessDropped(e.q, c.sweep(e.q, sweep)))
 	}
 	return errs
 }

@@ -154,9 +154,11 @@ type Config struct {
 	// CarryDue is called like KeepFrom when [Store.Carry] may have work. It must not block.
 	CarryDue func()
 	// Removed is called like Rules with the offsets that retention is about to remove from queues,
-	// so that a crash cannot leave a removal unreported. If the removal fails, the offsets are
-	// reported again only after the next Open. It omits compacted queues.
+	// so that a crash cannot leave a removal unreported. If the removal fails, the start of a queue
+	// is reported again only after the next Open. It omits compacted queues.
 	Removed func(DeletionReason, map[QueueID]Range)
+	// RemovedRanges is Removed with all ranges of a queue in one call, in order. A queue with gaps has many.
+	RemovedRanges func(DeletionReason, map[QueueID][]Range)
 	// Synced is called after each fsync of the log with the last synced position, on the
 	// goroutine that syncs. It must not block. An ephemeral store never calls it.
 	Synced func(position int64)

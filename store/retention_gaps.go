@@ -7,7 +7,7 @@ import (
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 
-// A Rule with Within leaves gaps in its queue. Unlike those of SparseTo, they are reported.
+// A Rule with Within or SparseTo leaves gaps in its queue.
 
 // allows reports whether Rule.Within lets the need have an offset.
 func (e need) allows(offset int64) bool {
@@ -35,7 +35,7 @@ func (rt *retention) withinFor(q *consumequeue.Queue, rule Rule, why DeletionRea
 	return append(need{within: rule.Within}.allowed(0, young), Range{young, math.MaxInt64}), err
 }
 
-// gaps returns the offsets that a sweep removes because allows refuses them.
+// gaps returns the offsets that a sweep removes from e.from on, because the need does not include them.
 func (e need) gaps(upTo, floor int64) (gaps []Range) {
 	add := func(first, end int64) {
 		last := len(gaps) - 1
@@ -46,34 +46,18 @@ func (e need) gaps(upTo, floor int64) (gaps []Range) {
 		}
 	}
 	next := e.q.EachSurvivor(e.from, upTo, func(v consumequeue.Survivor) {
-		if !e.allows(v.Offset) {
+		if !e.includes(v.Offset) {
 			add(v.Offset, v.Offset+1)
 		}
 	})
-	for _, part := range e.allowed(next, floor) {
+	for _, offset := range e.listed(next, floor) {
+		add(next, offset)
+		next = offset + 1
+	}
+	for _, part := range e.allowed(max(next, min(e.sparseTo, floor)), floor) {
 		add(next, part.Min)
 		next = part.Max
 	}
 	add(next, max(next, floor))
 	return gaps
-}
-
-// reportGaps passes to Config.Removed the gaps that sweeps up to a position leave. floors are those of the sweeps.
-func (rt *retention) reportGaps(needs []need, upTo int64, floors map[*consumequeue.Queue]int64, r *removal) {
-	var calls []map[*consumequeue.Queue]Range // a call takes one range of each queue
-	for _, e := range needs {
-		floor, swept := floors[e.q]
-		if !swept || e.within == nil || rt.cfg.Removed == nil {
-			continue
-		}
-		for i, gap := range e.gaps(upTo, floor) {
-			if i == len(calls) {
-				calls = append(calls, make(map[*consumequeue.Queue]Range))
-			}
-			calls[i][e.q] = gap
-		}
-	}
-	for _, queues := range calls {
-		rt.reportRanges(queues, r.rules, r.why)
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
@@ -46,7 +45,7 @@ func (rt *retention) admit(r *removal) (errs error) {
 		r.n = min(r.n, max(rt.log.Search(r.files, first), 0))
 	}
 	starts := make(map[*consumequeue.Queue]int64)
-	if r.n > 0 && rt.cfg.Removed != nil {
+	if r.n > 0 && rt.cfg.reportsRemovals() {
 		for _, q := range rt.queues.All() {
 			t, err := q.PlanTrim(rt.extents, r.end())
 			if err != nil {
@@ -66,7 +65,7 @@ func (rt *retention) admit(r *removal) (errs error) {
 		r.below[q] = min(wanted, kept)
 		starts[q] = r.below[q]
 	}
-	rt.report(r, starts)
+	rt.reportStarts(r, starts)
 	return errs
 }
 
@@ -175,49 +174,6 @@ func (rt *retention) limitByReaders(r *removal) (int64, error) {
 		return 0, nil
 	}
 	return r.end(), nil
-}
-
-// report passes to Config.Removed what the queues lose when they start at the given offsets. It
-// omits what it has reported for an earlier attempt, and the superseded records of compacted queues.
-func (rt *retention) report(r *removal, starts map[*consumequeue.Queue]int64) {
-	if rt.cfg.Removed == nil {
-		return
-	}
-	lost := make(map[*consumequeue.Queue]Range)
-	for q, start := range starts {
-		gone := Range{max(q.Readable().Min, q.Reported.Load()), min(start, q.Bounds().Max)}
-		if gone.Min < gone.Max && !q.IsCompacted() && rt.queues.Get(q.Key) == q {
-			lost[q] = gone
-		}
-	}
-	rt.reportRanges(lost, r.rules, r.why)
-	for q, gone := range lost {
-		q.Reported.Store(gone.Max)
-	}
-}
-
-// reportRanges calls Config.Removed. The reason for records that have outlived their queue's own retention is their age.
-func (rt *retention) reportRanges(lost map[*consumequeue.Queue]Range, rules map[QueueID]Rule, why DeletionReason) {
-	byReason := map[DeletionReason]map[QueueID]Range{DeletedForAge: {}, why: {}}
-	for q, gone := range lost {
-		id := QueueID(q.Key)
-		if own := rules[id].Retention; own > 0 && why != DeletedForAge {
-			young, err := rt.keptFrom(q, Rule{Retention: own}, DeletedForAge)
-			young = min(max(young, q.Readable().Min), gone.Max) // a sweep may have removed the old ones meanwhile
-			if err == nil && young > gone.Min {                 // after an error, all count as unexpired
-				byReason[DeletedForAge][id] = Range{gone.Min, young}
-				gone.Min = young
-			}
-		}
-		if gone.Min < gone.Max {
-			byReason[why][id] = gone
-		}
-	}
-	for _, reason := range slices.Compact([]DeletionReason{DeletedForAge, why}) {
-		if len(byReason[reason]) > 0 {
-			rt.cfg.Removed(reason, byReason[reason])
-		}
-	}
 }
 
 // compactedAway returns how many files hold no record of any queue since a compaction.

@@ -59,6 +59,55 @@ func TestOffsetsAreReportedOnceAndBeforeTheyAreRemoved(t *testing.T) {
 	}
 }
 
+func TestAGapIsReportedOnceAndWhenItArises(t *testing.T) {
+	t.Parallel()
+	const records = 40
+	q := QueueID{"T", 0}
+	for name, rule := range map[string]Rule{
+		"ranges":  {Hold: true, Within: []Range{{0, 1}, {7, 8}, {20, 21}}},
+		"offsets": {Hold: true, SparseTo: records, Needed: []int64{0, 7, 20}},
+		"both":    {Hold: true, SparseTo: 20, Needed: []int64{0, 7, 15}, Within: []Range{{0, 10}, {20, 21}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var reports [records]atomic.Int64
+				cfg := testConfig(t)
+				cfg.FileSize, cfg.Retention = MinFileSize, time.Minute
+				cfg.Rules = func() map[QueueID]Rule { return map[QueueID]Rule{q: rule} }
+				cfg.Removed = func(_ DeletionReason, gone map[QueueID]Range) {
+					for offset := gone[q].Min; offset < gone[q].Max; offset++ {
+						reports[offset].Add(1)
+					}
+				}
+				unreportedAfterRetention := func(s *Store) (offsets []int) {
+					for range 20 {
+						pass(DefaultCleanInterval)
+						require.NoError(t, s.Carry(t.Context(), func(ctx context.Context, b *Batch) error {
+							_, err := s.Append(ctx, b, AppendOptions{})
+							return err
+						}))
+					}
+					mustClose(t, s)
+					for offset := range reports {
+						require.LessOrEqual(t, reports[offset].Load(), int64(1), "offset %d", offset)
+						if reports[offset].Load() == 0 {
+							offsets = append(offsets, offset)
+						}
+					}
+					return offsets
+				}
+				s := mustOpen(t, cfg)
+				for range records {
+					require.NoError(t, tryPut(t, s, strings.Repeat("x", 500)))
+				}
+				assert.Equal(t, []int{0, 7, 20}, unreportedAfterRetention(s))
+				cfg.Rules = func() map[QueueID]Rule { return nil }
+				assert.Empty(t, unreportedAfterRetention(mustOpen(t, cfg)))
+			})
+		})
+	}
+}
+
 func TestPausesAreMergedAndSurviveACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := testConfig(t)

@@ -25,7 +25,7 @@ type Rule struct {
 	SparseTo int64
 	Needed   []int64
 	// Within, if not nil, limits Hold to these ranges of offsets, which are sorted and disjoint. The
-	// records between them follow the retention, and Config.Removed reports the gaps that they leave.
+	// records between them follow the retention, and leave gaps too.
 	// It has no effect on a compacted queue.
 	Within []Range
 }

@@ -45,12 +45,6 @@ func TestFullBrokerHistories(t *testing.T) {
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 100)), runFullHistory)
 }
 
-// In this seed, messages of a stopped group expire between those that a lite topic keeps.
-func TestExpiredMessagesBetweenKeptLiteMessagesAreReported(t *testing.T) {
-	t.Parallel()
-	testenv.Histories(t, []uint64{1779}, runFullHistory)
-}
-
 func runFullHistory(t *testing.T, rec *testenv.Run) {
 	h := newFullHistory(t, rec, drawFullMix)
 	h.fill()

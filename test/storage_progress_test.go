@@ -534,6 +534,39 @@ func TestAPopRetryKeepsOnlyItselfBeyondAMaximumAge(t *testing.T) {
 	}
 }
 
+func TestExpiredMessagesBetweenKeptOnesAreReportedOnce(t *testing.T) {
+	keepers := map[string]pocketmq.ConsumerConfig{"POP": {Pop: true}, "lite": {LiteTopics: true}}
+	eachInBubble(t, keepers, func(t *testing.T, keeper pocketmq.ConsumerConfig) {
+		const failingSize = 20_000
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+			TopicMaxAge: map[string]time.Duration{"T": 20 * time.Second}, Subscriptions: map[string][]string{"stopped": {"T"}}})
+		if keeper.LiteTopics {
+			r.names = 1000
+		}
+		keeper.Group, keeper.Subscriptions = "G", all("T")
+		keeper.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			if len(m.Body) == failingSize && m.ReconsumeTimes == 0 {
+				return pocketmq.RetryIn(errTrial, 3*time.Minute)
+			}
+			return nil
+		})
+		consumer(t, r.c, keeper)
+		for range 5 {
+			require.NoError(t, r.send(failingSize))
+			for range 8 {
+				time.Sleep(3 * time.Second)
+				require.NoError(t, r.send(100_000))
+			}
+		}
+		time.Sleep(4 * time.Minute)
+		reported := make(map[string]int)
+		for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&r.events) {
+			reported[e.Group] += int(e.Messages)
+		}
+		assert.Equal(t, map[string]int{"stopped": r.sent}, reported)
+	})
+}
+
 func TestAFullEventLogNamesItsPoppedMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),

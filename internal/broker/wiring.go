@@ -289,7 +289,7 @@ func (b *Broker) wireStorageHooks() {
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
 		Rules: b.retention.Rules, HasRetentions: b.retention.HasRetentions,
-		CarryDue: b.compact.CarryDue, Removed: b.retention.Removed, Pins: b.pins, MovePins: b.movePins,
+		CarryDue: b.compact.CarryDue, RemovedRanges: b.retention.RemovedRanges, Pins: b.pins, MovePins: b.movePins,
 		WhyFull: func() string { return b.retention.WhyFull() + b.catchUp.WhyHeld() },
 		KeepFrom: func(wanted store.Deletion) int64 {
 			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {

@@ -286,6 +286,17 @@ func (s *State) Unfinished(k Key, first, end int64) (offsets []int64) {
 	return offsets
 }
 
+// Outstanding returns what a group has not finished in a queue: the listed offsets, in order, and all from next on.
+func (s *State) Outstanding(k Key) (offsets []int64, next int64) {
+	s.view(k, func(q *queue) {
+		next = q.next
+		for e := range q.all() {
+			offsets = append(offsets, e.offset)
+		}
+	})
+	return offsets, next
+}
+
 // InUse returns, for each group and queue, the first offset that retention must spare because
 // a consumer has popped it and may still finish it.
 func (s *State) InUse() map[Key]int64 {

@@ -20,12 +20,6 @@ const (
 	maxKeptWithoutLightQueues = 16
 )
 
-// selection is the messages that a queue keeps: the listed offsets, and all from end on.
-type selection struct {
-	offsets []int64 // sorted
-	end     int64
-}
-
 // lightCopy is the place of a message in a light queue.
 type lightCopy struct {
 	queue  string

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -42,22 +43,13 @@ func (p *Policy) isStuck(fenced bool) bool {
 	return since != nil && now.Sub(*since) >= stuckPatience
 }
 
-// Removed is the store's hook of that name. It reports what consumer groups have not finished, and
+// RemovedRanges is the store's hook of that name. It reports what consumer groups have not finished, and
 // what a topic loses before its own retention ends.
-func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]store.Range) {
+func (p *Policy) RemovedRanges(why store.DeletionReason, queues map[store.QueueID][]store.Range) {
 	if role := p.Replica.Role(); !role.Master && !role.Fenced && !p.decided.Load() {
 		return // the master has reported them
 	}
-	for _, lost := range p.sum(func(r reader) int64 {
-		gone := queues[r.queue]
-		first := max(gone.Min, r.next)
-		if first >= gone.Max || !p.expectsAll(r) {
-			return 0
-		}
-		_, finished := p.Popped(r.finisher(), r.queue.Topic, r.queue.ID, first)
-		_, later := p.Popped(r.finisher(), r.queue.Topic, r.queue.ID, gone.Max)
-		return gone.Max - first - (finished - later)
-	}) {
+	for _, lost := range p.sum(func(r reader) int64 { return p.lostBy(r, queues[r.queue]) }) {
 		p.report(lost, why)
 	}
 	if why != store.DeletedForSize && why != store.DeletedForSpace {
@@ -66,7 +58,7 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 	early, retentions := make(map[string]int64), p.Meta.Retentions()
 	for q, gone := range queues {
 		if retentions[q.Topic] != 0 {
-			early[q.Topic] += gone.Max - gone.Min
+			early[q.Topic] += ranges(gone).count()
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(early)) {
@@ -74,6 +66,19 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 			"topic", topic, "messages", early[topic], "reason", why, risk.Lost())
 		p.Events.UnconsumedDeleted("", topic, early[topic], string(why))
 	}
+}
+
+// lostBy counts the removed offsets of a reader's queue that the reader has not finished.
+func (p *Policy) lostBy(r reader, gone ranges) int64 {
+	gone = gone.clip(r.next, math.MaxInt64)
+	if len(gone) == 0 || !p.expectsAll(r) {
+		return 0
+	}
+	if r.only != nil {
+		return r.only.countIn(gone)
+	}
+	offsets, next := p.Pops.Outstanding(pop.Key{Group: r.finisher(), Topic: r.queue.Topic, Queue: r.queue.ID})
+	return selection{offsets, next}.countIn(gone)
 }
 
 // expectsAll reports whether every message that a reader has not finished is a loss. Only durable

@@ -86,7 +86,7 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			holds[store.QueueID{Topic: parent, ID: id}] = holdAll
 			span += end - from
 		}
-		// Without KeepUnconsumed, another group could lose the messages in a gap without a report.
+		// Without KeepUnconsumed, other groups have no holds, and may still read the messages in a gap.
 		if !p.Meta.KeepsUnconsumed() || held > maxListed || span <= held+held/4 {
 			continue
 		}
@@ -94,8 +94,8 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			for id, end := range ends {
 				q := store.QueueID{Topic: parent, ID: id}
 				holds[q] = store.Rule{From: holds[q].From, SparseTo: end, Needed: needed[id]}
-				if p.Meta.MaxAge(parent) > 0 { // other groups may not have consumed the expired messages
-					holds[q] = withReportedGaps(holds[q])
+				if p.Meta.MaxAge(parent) > 0 {
+					holds[q] = asRanges(holds[q])
 				}
 			}
 		}
@@ -103,8 +103,8 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 	return holds
 }
 
-// withReportedGaps returns a sparse hold as ranges, because the store reports only the gaps between those.
-func withReportedGaps(sparse store.Rule) store.Rule {
+// asRanges returns a sparse hold in the form of the holds under a maximum age. Merging the two forms would fill their gaps.
+func asRanges(sparse store.Rule) store.Rule {
 	var needed ranges
 	for _, offset := range sparse.Needed {
 		needed = append(needed, store.Range{Min: offset, Max: offset + 1})

@@ -84,13 +84,12 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	hold := func(group string, q store.QueueID, from int64, within ranges) {
 		rule := store.Rule{From: from, SparseTo: from, Within: within}
-		if p.Meta.KeepsUnconsumed() { // else another group could lose the messages in a gap without a report
+		if p.Meta.KeepsUnconsumed() { // else other groups have no holds, and may still read the messages in a gap
 			rule.SparseTo, rule.Needed = p.Pops.Sparse(pop.Key{Group: group, Topic: q.Topic, Queue: q.ID}, from)
 		}
 		add(q, rule)
 	}
 	popped := p.Pops.InUse()
-	var expired []reader
 	if p.Meta.KeepsUnconsumed() {
 		for r := range p.readers() {
 			k := pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}
@@ -98,8 +97,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 				popped[k] = max(from, r.next)
 			}
 			switch {
-			case r.expired:
-				expired = append(expired, r)
+			case r.expired: // it holds nothing
 			case r.only != nil:
 				add(r.queue, store.Rule{From: r.next, SparseTo: r.only.end, Needed: r.only.offsets, Within: r.within})
 			default:
@@ -121,12 +119,6 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	for q, rule := range p.parentHolds(rules, liteQueues) {
 		add(q, rule)
-	}
-	for _, r := range expired { // a gap would take their messages without a report
-		if rule, ok := rules[r.queue]; ok {
-			rule.SparseTo = min(rule.SparseTo, r.next)
-			rules[r.queue] = rule
-		}
 	}
 	return rules
 }

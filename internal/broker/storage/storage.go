@@ -40,7 +40,7 @@ type Hooks struct {
 	CarryDue      func()
 	Pins          func() iter.Seq2[int64, int64]
 	MovePins      func(ctx context.Context, upTo int64) error
-	Removed       func(store.DeletionReason, map[store.QueueID]store.Range)
+	RemovedRanges func(store.DeletionReason, map[store.QueueID][]store.Range)
 	// WhyFull returns what keeps retention from freeing the disk, or "".
 	WhyFull func() string
 }
@@ -67,7 +67,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		StateChanged: func(store.StateChange) {}, Reopened: func(*store.Store) {}, CompactionDue: func(store.Deletion) {},
 		KeepFrom: func(store.Deletion) int64 { return 0 }, // the pins are not known yet
 		Rules:    func() map[store.QueueID]store.Rule { return nil }, HasRetentions: func() bool { return false }, CarryDue: func() {},
-		Removed: func(store.DeletionReason, map[store.QueueID]store.Range) {}, WhyFull: func() string { return "" },
+		RemovedRanges: func(store.DeletionReason, map[store.QueueID][]store.Range) {}, WhyFull: func() string { return "" },
 		Pins:     func() iter.Seq2[int64, int64] { return func(func(int64, int64) bool) {} },
 		MovePins: func(context.Context, int64) error { return nil },
 	})
@@ -91,8 +91,8 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 	cfg.CarryDue = func() { s.hooks.Load().CarryDue() }
 	cfg.Pins = func() iter.Seq2[int64, int64] { return s.hooks.Load().Pins() }
 	cfg.MovePins = func(ctx context.Context, upTo int64) error { return s.hooks.Load().MovePins(ctx, upTo) }
-	cfg.Removed = func(why store.DeletionReason, queues map[store.QueueID]store.Range) {
-		s.hooks.Load().Removed(why, queues)
+	cfg.RemovedRanges = func(why store.DeletionReason, queues map[store.QueueID][]store.Range) {
+		s.hooks.Load().RemovedRanges(why, queues)
 	}
 	cfg.Deleted, cfg.Damaged = events.MessagesDeleted, events.DamageFound
 	cfg.Fenced = func(err error) {

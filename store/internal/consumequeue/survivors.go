@@ -195,6 +195,31 @@ func (q *Queue) Readable() Range {
 	return Range{Min: q.sparseLocked().Min(), Max: q.maxLocked()}
 }
 
+// ReadableIn returns the offsets from first and below end that have a record, in order.
+func (q *Queue) ReadableIn(first, end int64) (parts []Range) {
+	q.Mu.Lock()
+	defer q.Mu.Unlock()
+	add := func(r Range) {
+		last := len(parts) - 1
+		if last >= 0 && parts[last].Max == r.Min {
+			parts[last].Max = r.Max
+		} else {
+			parts = append(parts, r)
+		}
+	}
+	p := q.sparseLocked()
+	low, _ := searchOffset(p.List, first)
+	high, _ := searchOffset(p.List, max(first, end))
+	for _, e := range p.List[low:high] {
+		add(Range{e.Offset, e.Offset + 1})
+	}
+	dense := Range{max(first, p.End), min(end, q.maxLocked())}
+	if dense.Min < dense.Max {
+		add(dense)
+	}
+	return parts
+}
+
 // SparseFrom returns the sparse part with a copy of up to limit survivors from an offset
 // on, and the bounds of the queue.
 func (q *Queue) SparseFrom(offset int64, limit int) (SparsePart, Range) {

@@ -1,0 +1,69 @@
+package retain
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// ranges are sorted and disjoint ranges of offsets.
+type ranges []store.Range
+
+func rangeFrom(offset int64) ranges { return ranges{{Min: offset, Max: math.MaxInt64}} }
+
+// plus appends a range that starts no earlier than the others. It may change rs.
+func (rs ranges) plus(r store.Range) ranges {
+	last := len(rs) - 1
+	if last >= 0 && r.Min <= rs[last].Max {
+		rs[last].Max = max(rs[last].Max, r.Max)
+	} else if r.Min < r.Max {
+		rs = append(rs, r)
+	}
+	return rs
+}
+
+func (rs ranges) union(others ranges) (merged ranges) {
+	all := slices.Concat(rs, others)
+	slices.SortFunc(all, func(a, b store.Range) int { return cmp.Compare(a.Min, b.Min) })
+	for _, r := range all {
+		merged = merged.plus(r)
+	}
+	return merged
+}
+
+// clip returns a copy with only the offsets from first and below end.
+func (rs ranges) clip(first, end int64) (clipped ranges) {
+	for _, r := range rs {
+		r = store.Range{Min: max(r.Min, first), Max: min(r.Max, end)}
+		if r.Min < r.Max {
+			clipped = append(clipped, r)
+		}
+	}
+	return clipped
+}
+
+func (rs ranges) count() (n int64) {
+	for _, r := range rs {
+		n += r.Max - r.Min
+	}
+	return n
+}
+
+// selection is some messages of a queue: the listed offsets, and all from end on.
+type selection struct {
+	offsets []int64 // sorted
+	end     int64
+}
+
+// countIn returns how many offsets of the ranges are selected.
+func (s selection) countIn(rs ranges) int64 {
+	n := rs.clip(s.end, math.MaxInt64).count()
+	for _, r := range rs.clip(0, s.end) {
+		low, _ := slices.BinarySearch(s.offsets, r.Min)
+		high, _ := slices.BinarySearch(s.offsets, r.Max)
+		n += int64(high - low)
+	}
+	return n
+}
