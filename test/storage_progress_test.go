@@ -567,6 +567,35 @@ func TestExpiredMessagesBetweenKeptOnesAreReportedOnce(t *testing.T) {
 	})
 }
 
+// Until its binding, the group's losses are counted in the parent, where the retry delays the expiry.
+func TestABindingReportsWhatTheLiteTopicsHaveLost(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+			TopicMaxAge: map[string]time.Duration{"T": 5 * time.Second}, Subscriptions: map[string][]string{"G": {"T"}}})
+		r.names = 100
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("T"), LiteTopics: true,
+			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+				if m.LiteTopic == "name0" && m.ReconsumeTimes == 0 {
+					return pocketmq.RetryIn(errTrial, 40*time.Second)
+				}
+				return nil
+			})})
+		for range 5 {
+			require.NoError(t, r.send(8500))
+		}
+		time.Sleep(30 * time.Second)
+		_, handled := r.consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
+		time.Sleep(time.Minute)
+		var reported int64
+		for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&r.events) {
+			assert.Equal(t, "G", e.Group)
+			reported += e.Messages
+		}
+		assert.EqualValues(t, 1, handled.Load())
+		assert.EqualValues(t, r.sent-1, reported)
+	})
+}
+
 func TestAFullEventLogNamesItsPoppedMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),

@@ -42,7 +42,7 @@ type Handlers struct {
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop
 	// in between. Every administrative change of offsets goes through it.
 	ForgetPopped   func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error
-	CheckBinding   func(ctx context.Context, group, parent string) error // see litetopics.Service
+	PrepareBinding func(ctx context.Context, group, parent string) error // see litetopics.Service
 	KeepsDurableIn func(func(store.QueueID) bool) bool                   // see retain.Policy
 	Backlog        func() stats.Backlog
 	IsDeleted      func(record []byte) bool            // see pop.Deleted

@@ -59,7 +59,7 @@ func (h *Handlers) checkGroup(ctx context.Context, c protocol.GroupConfig) error
 	if err := cmp.Or(h.Meta.CheckGroupName(c.Name), groups.CheckConfig(c), err); err != nil {
 		return err
 	}
-	return h.CheckBinding(ctx, c.Name, parent)
+	return h.PrepareBinding(ctx, c.Name, parent)
 }
 
 // deleteGroup deletes a group's settings and optionally its offsets. Its next use

@@ -99,6 +99,7 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 		return lite.Group{}, err
 	}
 	if settings.Parent == "" {
+		s.ReportBinding(q.Group, q.Topic)
 		settings.Parent, settings.Wildcard = q.Topic, settings.Wildcard || q.Wildcard
 		c.Attributes = settings.Changes(c.Attributes)
 		c.RequestModes = nil
@@ -118,7 +119,7 @@ func (s *Service) checkGroup(ctx context.Context, q *protocol.SyncLiteRequest, s
 		return protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s",
 			q.Group, lite.AttrParent)
 	case settings.Parent == "":
-		return s.CheckBinding(ctx, q.Group, q.Topic)
+		return s.checkBinding(ctx, q.Group, q.Topic)
 	case settings.Parent != q.Topic:
 		return errOtherParent(q.Group, settings.Parent, q.Topic)
 	case q.Wildcard && !settings.Wildcard:

@@ -29,8 +29,16 @@ func (s *Service) CheckUnnamed(topic string) error {
 	return nil
 }
 
-// CheckBinding checks a group's next parent, which may be "".
-func (s *Service) CheckBinding(ctx context.Context, group, parent string) (err error) {
+// PrepareBinding precedes an update of a group. It checks the next parent, which may be "", and reports what the group loses.
+func (s *Service) PrepareBinding(ctx context.Context, group, parent string) error {
+	if err := s.checkBinding(ctx, group, parent); err != nil {
+		return err
+	}
+	s.ReportBinding(group, parent)
+	return nil
+}
+
+func (s *Service) checkBinding(ctx context.Context, group, parent string) (err error) {
 	if parent == "" || s.IsBound(group, parent) {
 		return nil
 	}
