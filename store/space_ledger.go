@@ -150,7 +150,7 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 				free += l.mu.overlap
 			}
 			floor = fitFloor(k.bytes)
-		case k.resumes && unseen.bytes+unseen.later > state.floors[i].resumable:
+		case k.resumes && unseen.bytes+unseen.later+k.bytes+k.later > state.floors[i].resumable:
 			floor = unreachableFloor
 		default:
 			floor = max(state.floors[i].of(p, k)+unseen.later+k.later+k.bytes, l.stepFloor(lim, free, k))

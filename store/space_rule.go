@@ -129,7 +129,7 @@ type floors struct {
 	outcome, replacement, delivery, receipt int64
 	// postponement is for a delivery that has a later cost. It makes a retry or a dead letter wait again.
 	postponement int64
-	// resumable is the growth after which resumed transactions are refused. They become ordinary
+	// resumable is the most that resumed transactions may add. They become ordinary
 	// messages, which may fail, so they must leave the unused share of outcomes.
 	resumable int64
 

@@ -225,14 +225,22 @@ func (h *fullHistory) resendDuringFaults() {
 }
 
 // startResumer resumes the discarded transactions.
-func (h *fullHistory) startResumer() *pocketmq.Consumer {
+func (h *fullHistory) startResumer() {
+	if h.resumer != nil {
+		return
+	}
 	admin := h.c.Admin()
-	return consumer(h.t, h.c, pocketmq.ConsumerConfig{
+	h.resumer = consumer(h.t, h.c, pocketmq.ConsumerConfig{
 		Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic), MaxReconsume: 1 << 20,
 		Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
 			return pocketmq.RetryIn(admin.ResumeTransaction(ctx, m), 5*time.Second)
 		}),
 	})
+}
+
+func (h *fullHistory) stopResumer() {
+	_ = h.resumer.Close() // the next one repeats what it has not committed
+	h.resumer = nil
 }
 
 func (h *fullHistory) handledAll() bool {

@@ -115,7 +115,7 @@ type fullMix struct {
 	Table          bool // a compacted topic shares the space
 	// MaxAge is that of topic T, or 0. It may delete messages, but must report them.
 	MaxAge     time.Duration
-	Discards   bool // open transactions use up their checks, and are resumed when all faults end
+	Discards   bool // open transactions use up their checks, and are resumed in a last outage and when all faults end
 	Resends    bool // dead letters are resent in each outage, and when all faults end
 	LongErrors bool // the handlers' error becomes long during an outage
 	Keys       int  // of each message

@@ -52,6 +52,9 @@ func runFullHistory(t *testing.T, rec *testenv.Run) {
 		operation()
 		h.sleep(pick(h.rng, []time.Duration{0, time.Second, 12 * time.Second}))
 	}
+	if h.mix.Discards && slices.Contains(h.mix.Timings, inOpenTransaction) && h.limit > 0 {
+		h.resumeDuringOutage()
+	}
 	h.drain()
 	h.sendLargest()
 	h.refill()
@@ -67,6 +70,8 @@ type fullHistory struct {
 	dir string
 	c   *pocketmq.Cluster
 	p   *pocketmq.Producer
+
+	resumer *pocketmq.Consumer // of the discarded transactions; nil while it is stopped
 
 	limit    int64          // MaxBytes, or the size of the disk; 0 = none
 	bounded  bool           // the directory must stay within limit
@@ -291,6 +296,19 @@ func (h *fullHistory) outage() {
 	h.setFailure("")
 }
 
+// resumeDuringOutage resumes the discarded transactions while every handler fails. The outage lasts until drain.
+func (h *fullHistory) resumeDuringOutage() {
+	failure := pick(h.rng, h.mix.Failures)
+	h.rec.Op("resume transactions while all handlers return %s", failure)
+	h.setFailure(failure)
+	h.setDecides(true)
+	h.stopGroups()
+	h.startResumer()
+	h.sleep(transactionImmunity + 30*time.Second) // refused resumes fail first
+	h.startGroups()
+	h.sleep(30 * time.Second)
+}
+
 // fastForward makes the waiting messages of a full broker due.
 func (h *fullHistory) fastForward() {
 	if lacksDisk := h.taken.Load() > 0; lacksDisk {
@@ -430,7 +448,8 @@ func (h *fullHistory) drain() {
 	h.startGroups()
 	h.checkTable()
 	if h.mix.Discards {
-		defer h.startResumer().Close()
+		h.startResumer()
+		defer h.stopResumer()
 	}
 	finished := h.within(began.Add(drainTime), func() bool {
 		if h.mix.Resends {

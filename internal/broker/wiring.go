@@ -334,6 +334,7 @@ func (b *Broker) wireLogState() *logstate.Log {
 		ScanInterval: cfg.TransactionScan, Immunity: settings.NewValue(cfg.TransactionImmunity), MaxChecks: settings.NewValue(cfg.TransactionMaxChecks),
 		Log: log, State: new(txn.State), Members: b.members, Events: cfg.Events, AwaitResume: b.gate.Pass, Shift: b.shifts.Since,
 		BacklogAhead: func(rec *message.Record) string { return b.retention.BacklogAhead(rec) },
+		GroupBehind:  func(position int64) string { return b.retention.GroupBehind(position) },
 	})
 	b.popState = pop.NewState()
 	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state, b.popState, b.shifts, &b.meta.Machine)

@@ -51,10 +51,7 @@ func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo fu
 	r.refusedAt.Store(new(time.Now()))
 	isResend := message.IsDLQTopic(string(message.View(v).Topic())) // it follows the deletion of the last one at once
 	if isResend || time.Since(r.listedAt) >= readersAge {
-		r.readers, r.listedAt = make(map[store.QueueID][]reader), time.Now()
-		for one := range p.readers() {
-			r.readers[one.queue] = append(r.readers[one.queue], one)
-		}
+		p.listReadersLocked()
 	}
 	if r.last != nil && p.awaitsReleaseLocked(*r.last) {
 		return store.ForOutcome, nil
@@ -96,6 +93,14 @@ func (r *replacements) outcomesWait() bool {
 	const repeatedWithin = 10 * time.Second
 	at := r.refusedAt.Load()
 	return at != nil && time.Since(*at) < repeatedWithin
+}
+
+func (p *Policy) listReadersLocked() {
+	r := &p.replacements
+	r.readers, r.listedAt = make(map[store.QueueID][]reader), time.Now()
+	for one := range p.readers() {
+		r.readers[one.queue] = append(r.readers[one.queue], one)
+	}
 }
 
 // readersOfQueueLocked returns the listed readers of a queue, at their latest commits.

@@ -14,7 +14,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -159,21 +158,6 @@ func (p *Policy) Kept() []Backlog {
 		}
 		return r.lag
 	})
-}
-
-// BacklogAhead returns a topic whose unconsumed messages may be earlier ones like rec, or "". That is
-// its own topic, or any light queue if it names some.
-func (p *Policy) BacklogAhead(rec *message.Record) string {
-	names, _ := message.Property(rec.Properties, message.PropInnerMultiDispatch)
-	hasLightQueues := names != "" && !lite.IsQueue(names)
-	for _, b := range p.Kept() {
-		awaitsItsAge := b.Group == "" && p.Meta.MaxAge(b.Topic) > 0
-		isAlike := b.Topic == rec.Topic || hasLightQueues && message.IsLightQueue(b.Topic)
-		if isAlike && !awaitsItsAge {
-			return b.Topic
-		}
-	}
-	return ""
 }
 
 // Describe returns the first entries of Kept as text, for operators' tools.

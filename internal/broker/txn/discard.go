@@ -88,25 +88,32 @@ func (s *Service) appendResumed(ctx context.Context, rec *message.Record, positi
 	if !errors.Is(err, protocol.ErrDiskFull) {
 		return err
 	}
+	if group := s.GroupBehind(position); group != "" {
+		return s.refuseResume("group " + group + " has finished the earlier ones")
+	}
 	if !s.resumesAlone.CompareAndSwap(false, true) {
-		return s.refuseResume(rec.Topic)
+		return s.refuseForBacklog(rec.Topic)
 	}
 	defer s.resumesAlone.Store(false)
 	if err := s.Log.CatchUp(ctx); err != nil {
 		return err
 	}
 	if s.State.Summary(0).ByTopic[rec.Topic] > 0 {
-		return s.refuseResume(rec.Topic)
+		return s.refuseForBacklog(rec.Topic)
 	}
 	if topic := s.BacklogAhead(rec); topic != "" {
-		return s.refuseResume(topic)
+		return s.refuseForBacklog(topic)
 	}
 	return write(store.ForDelivery)
 }
 
-func (s *Service) refuseResume(awaitedTopic string) error {
+func (s *Service) refuseForBacklog(topic string) error {
+	return s.refuseResume("the messages of topic " + topic + " are committed and consumed")
+}
+
+func (s *Service) refuseResume(until string) error {
 	return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s is full, and resumes one transaction at a time: "+
-		"try again when the messages of topic %s are committed and consumed, or give it more space", protocol.RemarkDiskFull, s.Log.Env.Name, awaitedTopic)
+		"try again when %s, or give it more space", protocol.RemarkDiskFull, s.Log.Env.Name, until)
 }
 
 // preparedAgain returns the prepared record for the offset message ID of a discarded one.

@@ -32,8 +32,9 @@ type Config struct {
 	State   *State
 	Members *groups.Registry
 	Events  Events
-	// BacklogAhead is that of retain.Policy.
+	// BacklogAhead and GroupBehind are those of retain.Policy.
 	BacklogAhead func(*message.Record) string
+	GroupBehind  func(position int64) string
 	// AwaitResume blocks while the broker is paused.
 	AwaitResume func(context.Context) error
 	// Shift returns by how many milliseconds the record at a position was fast-forwarded.

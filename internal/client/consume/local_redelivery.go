@@ -1,15 +1,17 @@
 package consume
 
 import (
+	"bytes"
 	"cmp"
 	"container/heap"
 	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 )
 
-// retry is a scheduled local redelivery: of a message whose send-back failed, or of a suspended
+// retry is a scheduled local redelivery: of a message that was not sent back, or of a suspended
 // orderly queue.
 type retry struct {
 	due  time.Time
@@ -78,6 +80,22 @@ func (re *redelivery) releaseDue(now time.Time) (wait time.Duration, any bool) {
 		}
 	}
 	return 0, false
+}
+
+// isRefusedResume reports whether the handler of a discarded transaction has failed for lack of space. A full broker
+// resumes it once the earlier ones are consumed, and a send-back would take the space that their consumers need.
+func isRefusedResume(record message.View, failure error) bool {
+	const discarded = message.DiscardedTransactionTopic
+	firstTopic, _ := message.PropertyBytes(record.Properties(), message.PropRetryTopic)
+	isDiscarded := string(record.Topic()) == discarded || string(firstTopic) == discarded
+	return isDiscarded && lacksSpace(failure)
+}
+
+// keepLocked schedules a local retry instead of a send-back. The caller must signal sooner after unlocking.
+func (re *redelivery) keepLocked(b failedMessage) {
+	if b.h.pq.keep(b.t, bytes.Clone(b.t.data)) {
+		re.scheduleLocked(retry{due: time.Now().Add(cmp.Or(b.wait(), keepDelay)), h: b.h, seq: b.t.seq})
+	}
 }
 
 // suspendLocked puts the claimed messages of an orderly queue back, and suspends the queue until

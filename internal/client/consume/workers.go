@@ -385,14 +385,21 @@ func (w *worker) fail(err error) {
 	}
 	queue, first := w.h.queue, w.claimed[v.done]
 	failed, senders := 0, 0
+	retriesLocally := !v.dead && isRefusedResume(first.data, err)
 
 	wp.table.mu.Lock()
 	wp.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for _, t := range w.claimed[v.done:] {
-			if w.h.pq.startReturn(t) {
-				failed++
-				wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: t, verdict: v, failure: err})
+			if !w.h.pq.startReturn(t) {
+				continue
+			}
+			failed++
+			b := failedMessage{h: w.h, t: t, verdict: v, failure: err}
+			if retriesLocally {
+				wp.redelivery.keepLocked(b)
+			} else {
+				wp.redelivery.enqueueLocked(b)
 			}
 		}
 		wp.stats.counters.Failed += int64(failed)
@@ -403,7 +410,10 @@ func (w *worker) fail(err error) {
 
 	wp.redelivery.spawnSenders(queue.BrokerName, senders)
 	w.wakeLoops()
-	if failed > 0 {
+	if retriesLocally {
+		node.Signal(wp.redelivery.sooner)
+		wp.log.Warn("a discarded transaction lacks space; it will be retried locally", "queue", queue, "offset", first.offset, "error", err)
+	} else if failed > 0 {
 		retries := int(message.View(first.data).ReconsumeTimes())
 		wp.log.Warn("handler failed; the messages are sent back to the broker", "queue", queue, "offset", first.offset,
 			"messages", failed, "attempt", retries+int(first.attempts)+1, v.logAttr(retries, wp.cfg.retryLimit()), "error", err)
