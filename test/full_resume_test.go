@@ -1,12 +1,20 @@
 package pocketmq_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // Retries of the resuming group would use up the share of outcomes, and wait for the groups that need it.
@@ -38,5 +46,53 @@ func resumeHistory(t *testing.T, mix fullMix) {
 		h.resumeDuringOutage()
 		h.drain()
 		h.refill()
+	})
+}
+
+// The resuming group fails for its own reasons at first, so its retries do hold the share of outcomes.
+func TestRetriesOfDiscardedTransactionsAreResumedPastABacklog(t *testing.T) {
+	skipUnlessLong(t)
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1}),
+			Timings: pocketmq.Timings{TransactionScan: time.Second, TransactionImmunity: time.Second}})
+		var recovered atomic.Bool
+		decide := func(context.Context) (pocketmq.TransactionState, error) {
+			if recovered.Load() {
+				return pocketmq.TransactionCommit, nil
+			}
+			return pocketmq.TransactionUnknown, nil
+		}
+		p := producer(t, r.c, pocketmq.ProducerConfig{Group: "shop", CompressOver: -1,
+			CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+				return decide(ctx)
+			}})
+		for range 400 {
+			if _, err := p.SendInTransaction(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 8000)}, decide); err == nil {
+				r.sent++
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+		require.Less(t, r.sent, 400, "the broker is full")
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic), Concurrency: 2,
+			Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+				if !recovered.Load() {
+					return pocketmq.RetryIn(errors.New(strings.Repeat("x", 1000)), 2*time.Minute)
+				}
+				return r.c.Admin().ResumeTransaction(ctx, m)
+			})})
+		time.Sleep(100 * time.Second)
+		recovered.Store(true)
+		var handled atomic.Int64
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"),
+			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+				if m.ReconsumeTimes == 0 {
+					return pocketmq.RetryIn(errTrial, time.Second)
+				}
+				handled.Add(1)
+				return nil
+			})})
+		for began := time.Now(); handled.Load() < int64(r.sent); time.Sleep(10 * time.Second) {
+			require.Less(t, time.Since(began), 30*time.Minute, "%d of %d are handled: %+v", handled.Load(), r.sent, r.c.Master("broker-a").Status().Kept)
+		}
 	})
 }

@@ -333,7 +333,7 @@ func (b *Broker) wireLogState() *logstate.Log {
 	b.transactions = txn.New(b.mux, txn.Config{
 		ScanInterval: cfg.TransactionScan, Immunity: settings.NewValue(cfg.TransactionImmunity), MaxChecks: settings.NewValue(cfg.TransactionMaxChecks),
 		Log: log, State: new(txn.State), Members: b.members, Events: cfg.Events, AwaitResume: b.gate.Pass, Shift: b.shifts.Since,
-		BacklogAhead: func(rec *message.Record) string { return b.retention.BacklogAhead(rec) },
+		BacklogAhead: func(rec *message.Record, position int64) string { return b.retention.BacklogAhead(rec, position) },
 		GroupBehind:  func(position int64) string { return b.retention.GroupBehind(position) },
 	})
 	b.popState = pop.NewState()

@@ -10,9 +10,12 @@ import (
 // A full broker resumes one discarded transaction at a time. These are the conditions; see docs/internals/space.md.
 
 // BacklogAhead returns a topic whose unconsumed messages may be earlier ones like rec, or "". That is
-// its own topic, or any light queue if it names some.
-func (p *Policy) BacklogAhead(rec *message.Record) string {
+// its own topic, or any light queue if it names some. rec is a copy of the message at a position.
+func (p *Policy) BacklogAhead(rec *message.Record, position int64) string {
 	names, _ := message.Property(rec.Properties, message.PropInnerMultiDispatch)
+	if names == "" && p.isRetry(position) { // it adds nothing, and frees space that the backlog's outcomes may need
+		return ""
+	}
 	hasLightQueues := names != "" && !lite.IsQueue(names)
 	for _, b := range p.Kept() {
 		awaitsItsAge := b.Group == "" && p.Meta.MaxAge(b.Topic) > 0
@@ -22,6 +25,11 @@ func (p *Policy) BacklogAhead(rec *message.Record) string {
 		}
 	}
 	return ""
+}
+
+func (p *Policy) isRetry(position int64) bool {
+	v, err := p.Storage.Store().Record(position)
+	return err == nil && message.IsRetryTopic(string(message.View(v).Topic()))
 }
 
 // GroupBehind returns a group that has pulled the message at a position but has not committed an

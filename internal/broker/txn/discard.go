@@ -73,7 +73,7 @@ func (s *Service) resume(ctx context.Context, _ *node.Session, q *protocol.Resum
 }
 
 // appendResumed stores the new transaction of the discarded one at a position. If that lacks space,
-// it is stored as a delivery. The next one of its topic then waits until it is consumed.
+// it is stored as a delivery, one at a time. See docs/internals/space.md.
 func (s *Service) appendResumed(ctx context.Context, rec *message.Record, position int64) error {
 	write := func(purpose store.Purpose) error {
 		batch := s.Log.Storage.Store().NewBatch()
@@ -101,7 +101,7 @@ func (s *Service) appendResumed(ctx context.Context, rec *message.Record, positi
 	if s.State.Summary(0).ByTopic[rec.Topic] > 0 {
 		return s.refuseForBacklog(rec.Topic)
 	}
-	if topic := s.BacklogAhead(rec); topic != "" {
+	if topic := s.BacklogAhead(rec, position); topic != "" {
 		return s.refuseForBacklog(topic)
 	}
 	return write(store.ForDelivery)

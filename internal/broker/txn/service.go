@@ -33,7 +33,7 @@ type Config struct {
 	Members *groups.Registry
 	Events  Events
 	// BacklogAhead and GroupBehind are those of retain.Policy.
-	BacklogAhead func(*message.Record) string
+	BacklogAhead func(rec *message.Record, position int64) string
 	GroupBehind  func(position int64) string
 	// AwaitResume blocks while the broker is paused.
 	AwaitResume func(context.Context) error
