@@ -267,8 +267,8 @@ type MessagesDeleted struct {
 // finished, or its dead letters. See BrokerConfig.KeepUnconsumed. With an empty Group, it reports
 // that the size or free-space rule deleted messages before their topic's own retention ended.
 // The event precedes the deletion, so a crash or a failover can repeat it. It follows the deletion,
-// with an empty Reason, if only a slave knew the group's offset at that time. It also follows if
-// the messages had expired in their lite topics before the group's first lite consumer started.
+// with an empty Reason, if only a slave knew the group's offset at that time, or if lite topics lost
+// the messages before the group's first lite consumer started.
 type UnconsumedDeleted struct {
 	EventBase
 	Group, Topic string

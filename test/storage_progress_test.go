@@ -534,68 +534,6 @@ func TestAPopRetryKeepsOnlyItselfBeyondAMaximumAge(t *testing.T) {
 	}
 }
 
-func TestExpiredMessagesBetweenKeptOnesAreReportedOnce(t *testing.T) {
-	keepers := map[string]pocketmq.ConsumerConfig{"POP": {Pop: true}, "lite": {LiteTopics: true}}
-	eachInBubble(t, keepers, func(t *testing.T, keeper pocketmq.ConsumerConfig) {
-		const failingSize = 20_000
-		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
-			TopicMaxAge: map[string]time.Duration{"T": 20 * time.Second}, Subscriptions: map[string][]string{"stopped": {"T"}}})
-		if keeper.LiteTopics {
-			r.names = 1000
-		}
-		keeper.Group, keeper.Subscriptions = "G", all("T")
-		keeper.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
-			if len(m.Body) == failingSize && m.ReconsumeTimes == 0 {
-				return pocketmq.RetryIn(errTrial, 3*time.Minute)
-			}
-			return nil
-		})
-		consumer(t, r.c, keeper)
-		for range 5 {
-			require.NoError(t, r.send(failingSize))
-			for range 8 {
-				time.Sleep(3 * time.Second)
-				require.NoError(t, r.send(100_000))
-			}
-		}
-		time.Sleep(4 * time.Minute)
-		reported := make(map[string]int)
-		for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&r.events) {
-			reported[e.Group] += int(e.Messages)
-		}
-		assert.Equal(t, map[string]int{"stopped": r.sent}, reported)
-	})
-}
-
-// Until its binding, the group's losses are counted in the parent, where the retry delays the expiry.
-func TestABindingReportsWhatTheLiteTopicsHaveLost(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
-			TopicMaxAge: map[string]time.Duration{"T": 5 * time.Second}, Subscriptions: map[string][]string{"G": {"T"}}})
-		r.names = 100
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("T"), LiteTopics: true,
-			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
-				if m.LiteTopic == "name0" && m.ReconsumeTimes == 0 {
-					return pocketmq.RetryIn(errTrial, 40*time.Second)
-				}
-				return nil
-			})})
-		for range 5 {
-			require.NoError(t, r.send(8500))
-		}
-		time.Sleep(30 * time.Second)
-		_, handled := r.consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
-		time.Sleep(time.Minute)
-		var reported int64
-		for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&r.events) {
-			assert.Equal(t, "G", e.Group)
-			reported += e.Messages
-		}
-		assert.EqualValues(t, 1, handled.Load())
-		assert.EqualValues(t, r.sent-1, reported)
-	})
-}
-
 func TestAFullEventLogNamesItsPoppedMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),

@@ -6,7 +6,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -121,46 +120,4 @@ func (p *Policy) liteQueues() map[string][]string {
 		byParent[lite.Topic(queue).Owner()] = append(byParent[lite.Topic(queue).Owner()], queue)
 	}
 	return byParent
-}
-
-// ReportBinding precedes the binding of a group. Its losses have been counted in the parent's own queues,
-// and will be counted in the lite topics. It therefore reports the messages that only those have lost.
-func (p *Policy) ReportBinding(group, parent string) {
-	subscribes := p.Records(group).Of(parent).State != ""
-	if !subscribes || p.IsBound(group, parent) || p.Meta.HasOffsets(group, parent) {
-		return
-	}
-	lost := Backlog{Group: group, Topic: parent}
-	for id := range p.Storage.Store().QueueCount(parent) {
-		lost.Messages += p.expiredInLiteTopics(parent, id)
-	}
-	if lost.Messages > 0 {
-		p.report(lost, store.DeletedForAge)
-	}
-}
-
-// expiredInLiteTopics counts the messages of a parent's queue that their lite topics have lost for their
-// age. A queue expires only from its start, so an older message that a group has popped delays them here.
-func (p *Policy) expiredInLiteTopics(parent string, id int) (count int64) {
-	st, retention := p.Storage.Store(), p.Meta.Retentions()[parent]
-	if retention <= 0 {
-		return 0
-	}
-	cutoff := time.Now().Add(-retention).UnixMilli()
-	r := store.GetRequest{Topic: parent, QueueID: id, Offset: st.MinOffset(parent, id), MaxMessages: 1024, MaxBytes: 1 << 20}
-	for end := st.MaxOffset(parent, id); r.Offset < end; {
-		got, _ := st.Get(r) // the store reports an unreadable record itself
-		for _, record := range got.Records {
-			if message.View(record).StoreTime() > cutoff {
-				return count
-			}
-			for queue, offset := range placesOf(record) {
-				if lite.IsQueue(queue.Topic) && offset < st.MinOffset(queue.Topic, 0) {
-					count++
-				}
-			}
-		}
-		r.Offset = max(got.Next, r.Offset+1)
-	}
-	return count
 }

@@ -103,7 +103,11 @@ func (p *Policy) Missed(group, topic string, messages int64) {
 }
 
 func (p *Policy) report(lost Backlog, why store.DeletionReason) {
-	p.Env.Log.Warn("retention deleted unconsumed messages: consume them sooner, keep them longer or set KeepUnconsumed",
+	advice := "consume them sooner, keep them longer or set KeepUnconsumed"
+	if p.Meta.MaxAge(lost.Topic) > 0 {
+		advice = "consume them sooner or raise the topic's MaxAge"
+	}
+	p.Env.Log.Warn("retention deleted unconsumed messages: "+advice,
 		"group", lost.Group, "topic", lost.Topic, "messages", lost.Messages, "reason", why, risk.Lost())
 	p.Stats.Group(lost.Group, lost.Topic).Deleted.Add(lost.Messages)
 	p.Events.UnconsumedDeleted(lost.Group, lost.Topic, lost.Messages, string(why))
