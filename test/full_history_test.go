@@ -520,8 +520,15 @@ func (h *fullHistory) refill() {
 	if m.route != plainRoute { // it may take a copy for each queue
 		wanted /= int64(1 + max(len(h.lightQueues()), 1))
 	}
+	cost := m.size + h.mix.Keys*indexedKeyBytes
+	// The broker estimates the keys of those copies from the log's average, so the backlog must resemble the earlier messages.
+	if m.route != plainRoute && h.mix.Keys == manyKeys {
+		const storedKeyBytes = 3 + 18 // in the record, and in the smallest index files
+		m.size = h.mix.Bodies[0]
+		cost = m.size + manyKeys*storedKeyBytes
+	}
 	h.rec.Op("send a new backlog of %d KiB", wanted>>10)
-	for sent := int64(0); sent < wanted; sent += int64(m.size + h.mix.Keys*indexedKeyBytes) {
+	for sent := int64(0); sent < wanted; sent += int64(cost) {
 		if !h.within(deadline, func() bool { return h.send(m, 1) }) {
 			h.t.Fatalf("only %d of %d KiB fit %v after all was finished", sent>>10, wanted>>10, refillTime)
 		}
