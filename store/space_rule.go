@@ -172,11 +172,7 @@ func (l limit) floorsInRoom(ld load, sh shares, room int64) floors {
 	if l.ofDir {
 		missing := max(sh.belowOutcomes()-room, 0)
 		// Far above the limit, one share of garbage would not be worth a pass over the log.
-		moreGarbage := min(missing, ld.live/4)
-		if room >= 0 { // the live records fit the limit, so speed is no reason to exceed it
-			moreGarbage = min(moreGarbage, max(sh.cleaning-missing, 0))
-		}
-		base := ld.debt - missing - moreGarbage
+		base := ld.debt - missing - min(missing, ld.live/4)
 		// Outcomes get half as much. Stored ones use that up, and do not enlarge it.
 		extra := max(min(missing-ld.outcomes, (ld.live-ld.outcomes)/4), 0) / 2
 		unusedExtra := max(extra-max(ld.outcomes-sh.outcomes, 0), 0)

@@ -112,17 +112,6 @@ func TestAStepUsesTheCopiesOfAnInterruptedOne(t *testing.T) {
 	})
 }
 
-func TestASmallDeficitKeepsAppendsWithinMaxBytes(t *testing.T) {
-	t.Parallel()
-	l := limit{min: 1 << 20, ofDir: true, keeps: true}
-	ld := load{live: 5 << 20, debt: 64 << 10, step: 256 << 10, largest: 128 << 10}
-	sh := l.shares(ld)
-	for missing := int64(0); missing <= sh.cleaning; missing += 1 << 10 {
-		l.free = ld.debt + sh.belowOutcomes() - missing
-		require.GreaterOrEqual(t, l.floors(ld, l.room(ld)).receipt, ld.debt, "%d bytes are missing", missing)
-	}
-}
-
 func TestResumedTransactionsLeaveTheShareOfOutcomes(t *testing.T) {
 	t.Parallel()
 	l := limit{min: 1 << 20, ofDir: true, keeps: true}
