@@ -72,6 +72,12 @@ func (l *Log) Read(position int64) (message.View, error) {
 // prefix may be written. It takes no context, because CatchUp would miss an abandoned
 // append that is written later. A record that enters no queue keeps its QueueOffset.
 func (l *Log) Append(records ...message.Record) error {
+	_, err := l.AppendPrefix(records)
+	return err
+}
+
+// AppendPrefix is Append, and also returns how many records it has written.
+func (l *Log) AppendPrefix(records []message.Record) (written int, _ error) {
 	if !l.Chaos.On() {
 		return l.deliver(records)
 	}
@@ -85,20 +91,21 @@ func (l *Log) Append(records ...message.Record) error {
 		if twice {
 			list = append(list, rec) // closing an entry again has no effect
 		}
-		err := l.deliver(list)
+		copies, err := l.deliver(list)
 		appended(err)
+		written += min(copies, 1)
 		if err != nil {
-			return err
+			return written, err
 		}
 	}
-	return nil
+	return written, nil
 }
 
-func (l *Log) deliver(records []message.Record) error {
+func (l *Log) deliver(records []message.Record) (written int, _ error) {
 	if len(records) == 0 {
-		return nil
+		return 0, nil
 	}
-	return l.AppendFor(store.ForDelivery, statemark.ClosedBy(&records[0]), records...)
+	return l.appendBatches(replication.Options{Purpose: store.ForDelivery, Serves: statemark.ClosedBy(&records[0])}, records)
 }
 
 // Move is Append for records that take waiting messages out of files that are to be deleted.
@@ -113,6 +120,11 @@ func (l *Log) AppendFor(purpose store.Purpose, serves int64, records ...message.
 
 // AppendWith is AppendFor with all options but Wait.
 func (l *Log) AppendWith(opts replication.Options, records ...message.Record) error {
+	_, err := l.appendBatches(opts, records)
+	return err
+}
+
+func (l *Log) appendBatches(opts replication.Options, records []message.Record) (written int, _ error) {
 	opts.Wait = replication.NoWait
 	for len(records) > 0 {
 		batch := l.Storage.Store().NewBatch()
@@ -132,14 +144,16 @@ func (l *Log) AppendWith(opts replication.Options, records ...message.Record) er
 			records[0].StoreHost = l.Addr
 			l.inheritDurable(&records[0])
 			if err := batch.Add(&records[0]); err != nil {
-				return err
+				return written, err
 			}
 		}
+		count := batch.Len() // the store recycles the batch
 		if _, err := l.Replica.Append(l.Env.Tasks.Context(), batch, opts); err != nil {
-			return err
+			return written, err
 		}
+		written += count
 	}
-	return nil
+	return written, nil
 }
 
 // inheritDurable keeps a durable message durable when it is delivered, moved or discarded.

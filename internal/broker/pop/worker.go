@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
@@ -32,9 +33,6 @@ const (
 
 	// expiredReason is the LastError of a dead letter that the broker makes.
 	expiredReason = "the message was not acknowledged within its invisible time"
-
-	firstBackoff = 100 * time.Millisecond
-	maxBackoff   = 10 * time.Second
 )
 
 // worker makes dead letters and sweeps, for one master role.
@@ -43,22 +41,25 @@ type worker struct {
 	started   time.Time
 	sweepAt   time.Time // zero while there is no state
 	sweptUpTo int64     // the log's end at the last sweep
+	backoff   logstate.Backoff
 }
 
 func (w *worker) run(ctx context.Context) {
 	_ = w.expireOrphans(ctx) // after an error, the next poll does it
-	var backoff time.Duration
 	for ctx.Err() == nil {
 		var timeout <-chan time.Time
-		switch next, err := w.round(ctx); {
-		case err != nil:
-			if backoff == 0 && ctx.Err() == nil {
+		next, err := w.round(ctx)
+		if err != nil {
+			pause, isFirst := w.backoff.Failed()
+			if isFirst && ctx.Err() == nil {
 				w.Log.Env.Log.Warn("dead letters and the release of popped messages are delayed: retrying", "err", err, risk.Stalled())
 			}
-			backoff = min(max(2*backoff, firstBackoff), maxBackoff)
-			timeout = time.After(backoff)
-		case !next.IsZero():
-			backoff, timeout = 0, timers.At(next)
+			timeout = time.After(pause)
+		} else {
+			w.backoff = logstate.Backoff{}
+			if !next.IsZero() {
+				timeout = timers.At(next)
+			}
 		}
 		select {
 		case <-timeout:
@@ -155,6 +156,7 @@ func (w *worker) deadLetter(k Key) error {
 			unstored = err
 			break
 		}
+		w.backoff.Progressed()
 		w.Log.Stats.Group(k.Group, k.Topic).DeadLetters.Add(1)
 		bytes += len(v)
 	}

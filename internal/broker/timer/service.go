@@ -19,8 +19,7 @@ const (
 	maxRound      = 256
 	maxRoundBytes = 1 << 20
 
-	firstBackoff = 100 * time.Millisecond
-	// maxSleep is the longest backoff. It also limits the lateness after a clock step or a suspend.
+	// maxSleep limits the lateness after a clock step or a suspend.
 	maxSleep = node.MaxWallSleep
 )
 
@@ -83,20 +82,20 @@ func (s *Service) Exclusively(ctx context.Context, f func() error) error {
 type worker struct {
 	*Service
 	retryAt time.Time // when to retry skipped timers; zero = none
+	backoff logstate.Backoff
 }
 
 func (w *worker) run(ctx context.Context) {
-	var backoff time.Duration
 	for ctx.Err() == nil {
 		sleep, err := w.round(ctx)
 		if err == nil {
-			backoff = 0
+			w.backoff = logstate.Backoff{}
 		} else {
-			if backoff == 0 && ctx.Err() == nil {
+			pause, isFirst := w.backoff.Failed()
+			if isFirst && ctx.Err() == nil {
 				w.log.Env.Log.Warn("timers are not delivered: retrying", "err", err, risk.Stalled())
 			}
-			backoff = min(max(2*backoff, firstBackoff), maxSleep)
-			sleep = backoff
+			sleep = pause
 		}
 		if sleep <= 0 {
 			continue
@@ -121,17 +120,18 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 		defer w.state.setDelivering(false)
 		var records []message.Record
 		records, next = w.takeDue()
-		if err := w.log.Append(records...); err != nil {
-			w.state.requeue()
-			return err
+		delivered, err := w.log.AppendPrefix(records)
+		if delivered > 0 {
+			w.backoff.Progressed()
+			w.log.Stats.TimersFired.Add(time.Now(), int64(delivered), 0)
 		}
-		if len(records) > 0 {
-			w.log.Stats.TimersFired.Add(time.Now(), int64(len(records)), 0)
-		}
-		for i := range records {
+		for i := range delivered {
 			w.log.Stats.Topic(records[i].Topic).TimersFired.Add(1)
 		}
-		return nil
+		if err != nil {
+			w.state.requeue()
+		}
+		return err
 	})
 	switch {
 	case err != nil:
