@@ -51,8 +51,7 @@ func (s *Service) needsParent(ctx context.Context, group, parent string) (bool, 
 		offset, _ := s.Meta.Offsets.Query(group, topic, id)
 		return offset
 	}
-	return s.hasStored(parent, func(id int) int64 { return committed(parent, id) }, func(record []byte) bool {
-		v := message.View(record)
+	return s.hasStored(parent, func(id int) int64 { return committed(parent, id) }, func(v message.View) bool {
 		name, _ := message.PropertyBytes(v.Properties(), lite.Property)
 		queue := lite.Queue(parent, string(name))
 		offset, named := v.LightOffset(queue)

@@ -10,7 +10,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
-	"github.com/pocketmq/pocketmq/store"
 )
 
 // A bound group never gets a parent's message that has no lite topic. Whichever comes second, the
@@ -75,8 +74,8 @@ func (s *Service) skipsUnnamed(parent, binds string) bool {
 	return true
 }
 
-func unnamed(record []byte) bool {
-	_, named := message.PropertyBytes(message.View(record).Properties(), lite.Property)
+func unnamed(v message.View) bool {
+	_, named := message.PropertyBytes(v.Properties(), lite.Property)
 	return !named
 }
 
@@ -98,16 +97,12 @@ func (s *Service) hasUnnamed(parent string) bool {
 }
 
 // hasStored reports whether a readable message of a parent matches, from an offset of each queue on.
-func (s *Service) hasStored(parent string, from func(queue int) int64, matches func(record []byte) bool) bool {
-	st := s.Storage.Store()
-	for id := range st.QueueCount(parent) {
-		r := store.GetRequest{Topic: parent, QueueID: id, Offset: max(from(id), st.MinOffset(parent, id)), MaxMessages: 1024, MaxBytes: 1 << 20}
-		for end := st.MaxOffset(parent, id); r.Offset < end; {
-			got, _ := st.Get(r)
-			if slices.ContainsFunc(got.Records, matches) {
+func (s *Service) hasStored(parent string, from func(queue int) int64, matches func(message.View) bool) bool {
+	for id := range s.Storage.Store().QueueCount(parent) {
+		for v := range s.Storage.Messages(parent, id, from(id)) {
+			if matches(v) {
 				return true
 			}
-			r.Offset = max(got.Next, r.Offset+1)
 		}
 	}
 	return false

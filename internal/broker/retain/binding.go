@@ -1,13 +1,11 @@
 package retain
 
 import (
-	"iter"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
-	"github.com/pocketmq/pocketmq/store"
 )
 
 // A group's losses are counted in the parent's own queues until its binding, and then in the lite topics.
@@ -21,9 +19,16 @@ func (p *Policy) ReportBinding(group, parent string) {
 		return
 	}
 	retention := max(p.Meta.Retentions()[parent], 0)
+	cutoff := time.Now().Add(-retention).UnixMilli()
+	firstPosition := p.Storage.Store().Positions().Min
 	var lost int64
 	for id := range p.Storage.Store().QueueCount(parent) {
-		for v := range p.outlastingRetention(store.QueueID{Topic: parent, ID: id}, retention) {
+		for v := range p.Storage.Messages(parent, id, 0) {
+			outlivedItsFile := v.Position() < firstPosition
+			outlivedRetention := retention > 0 && v.StoreTime() <= cutoff
+			if !outlivedItsFile && !outlivedRetention { // nor have the later ones
+				break
+			}
 			wasSubscribed := v.StoreTime()+retention.Milliseconds() >= subscription.Since
 			if wasSubscribed && p.hasLeftLiteTopic(v) {
 				lost++
@@ -32,27 +37,6 @@ func (p *Policy) ReportBinding(group, parent string) {
 	}
 	if lost > 0 {
 		p.Missed(group, parent, lost)
-	}
-}
-
-// outlastingRetention yields the first messages of a queue, while they have outlived their log file or a positive retention.
-func (p *Policy) outlastingRetention(q store.QueueID, retention time.Duration) iter.Seq[message.View] {
-	return func(yield func(message.View) bool) {
-		st := p.Storage.Store()
-		firstPosition := st.Positions().Min
-		cutoff := time.Now().Add(-retention).UnixMilli()
-		r := store.GetRequest{Topic: q.Topic, QueueID: q.ID, Offset: st.MinOffset(q.Topic, q.ID), MaxMessages: 1024, MaxBytes: 1 << 20}
-		for end := st.MaxOffset(q.Topic, q.ID); r.Offset < end; {
-			got, _ := st.Get(r) // an unreadable record is skipped
-			for _, record := range got.Records {
-				v := message.View(record)
-				outlasts := v.Position() < firstPosition || retention > 0 && v.StoreTime() <= cutoff
-				if !outlasts || !yield(v) {
-					return
-				}
-			}
-			r.Offset = max(got.Next, r.Offset+1)
-		}
 	}
 }
 

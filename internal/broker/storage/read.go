@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"time"
 
@@ -32,6 +33,23 @@ func (s *Storage) Record(position int64) ([]byte, error) {
 		return nil, protocol.Errorf(protocol.SystemError, "%s %d", protocol.RemarkNoMessage, position)
 	}
 	return record, s.ReadError(err)
+}
+
+// Messages yields the readable messages of a queue, from an offset to its present end.
+func (s *Storage) Messages(topic string, queue int, from int64) iter.Seq[message.View] {
+	return func(yield func(message.View) bool) {
+		st := s.Store()
+		r := store.GetRequest{Topic: topic, QueueID: queue, Offset: max(from, st.MinOffset(topic, queue)), MaxMessages: 1024, MaxBytes: 1 << 20}
+		for end := st.MaxOffset(topic, queue); r.Offset < end; {
+			got, _ := st.Get(r) // an unreadable record is skipped
+			for _, record := range got.Records {
+				if !yield(record) {
+					return
+				}
+			}
+			r.Offset = max(got.Next, r.Offset+1)
+		}
+	}
 }
 
 // StoreTimeBefore returns the store time of the message before a queue offset,
