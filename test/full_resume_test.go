@@ -52,6 +52,11 @@ func resumeHistory(t *testing.T, mix fullMix) {
 // The resuming group fails for its own reasons at first, so its retries do hold the share of outcomes.
 func TestRetriesOfDiscardedTransactionsAreResumedPastABacklog(t *testing.T) {
 	skipUnlessLong(t)
+	t.Run("plain", func(t *testing.T) { resumeRetries(t, "") })
+	t.Run("lite", func(t *testing.T) { resumeRetries(t, "a") })
+}
+
+func resumeRetries(t *testing.T, liteTopic string) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1}),
 			Timings: pocketmq.Timings{TransactionScan: time.Second, TransactionImmunity: time.Second}})
@@ -67,7 +72,8 @@ func TestRetriesOfDiscardedTransactionsAreResumedPastABacklog(t *testing.T) {
 				return decide(ctx)
 			}})
 		for range 400 {
-			if _, err := p.SendInTransaction(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 8000)}, decide); err == nil {
+			m := &pocketmq.Message{Topic: "T", LiteTopic: liteTopic, Body: make([]byte, 8000)}
+			if _, err := p.SendInTransaction(t.Context(), m, decide); err == nil {
 				r.sent++
 			}
 			time.Sleep(200 * time.Millisecond)
@@ -82,6 +88,10 @@ func TestRetriesOfDiscardedTransactionsAreResumedPastABacklog(t *testing.T) {
 			})})
 		time.Sleep(100 * time.Second)
 		recovered.Store(true)
+		if liteTopic != "" {
+			consumer(t, r.c, pocketmq.ConsumerConfig{Group: "lite", Subscriptions: all("T"), LiteTopics: true,
+				Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return nil })})
+		}
 		var handled atomic.Int64
 		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"),
 			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {

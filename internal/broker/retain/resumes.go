@@ -9,19 +9,29 @@ import (
 
 // A full broker resumes one discarded transaction at a time. These are the conditions; see docs/internals/space.md.
 
+
 // BacklogAhead returns a topic whose unconsumed messages may be earlier ones like rec, or "". That is
 // its own topic, or any light queue if it names some. rec is a copy of the message at a position.
+//
+// A retry holds space that the backlog's outcomes may need. So it waits only for lite topics and
+// light queues, whose copies are all that it adds to the debt.
 func (p *Policy) BacklogAhead(rec *message.Record, position int64) string {
-	names, _ := message.Property(rec.Properties, message.PropInnerMultiDispatch)
-	if names == "" && p.isRetry(position) { // it adds nothing, and frees space that the backlog's outcomes may need
+	if !p.Meta.KeepsUnconsumed() {
 		return ""
 	}
+	names, _ := message.Property(rec.Properties, message.PropInnerMultiDispatch)
 	hasLightQueues := names != "" && !lite.IsQueue(names)
-	for _, b := range p.Kept() {
-		awaitsItsAge := b.Group == "" && p.Meta.MaxAge(b.Topic) > 0
-		isAlike := b.Topic == rec.Topic || hasLightQueues && message.IsLightQueue(b.Topic)
-		if isAlike && !awaitsItsAge {
-			return b.Topic
+	isRetry := p.isRetry(position)
+	for r := range p.readers() {
+		topic := lite.Topic(r.queue.Topic).Owner()
+		awaitsItsAge := r.group == "" && p.Meta.MaxAge(topic) > 0
+		if r.lag <= 0 || r.expired || awaitsItsAge {
+			continue
+		}
+		isAlike := topic == rec.Topic || hasLightQueues && message.IsLightQueue(topic)
+		addsDebt := names != "" && message.IsLightQueue(r.queue.Topic)
+		if isAlike && (addsDebt || !isRetry) {
+			return topic
 		}
 	}
 	return ""
