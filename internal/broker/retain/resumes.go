@@ -9,7 +9,6 @@ import (
 
 // A full broker resumes one discarded transaction at a time. These are the conditions; see docs/internals/space.md.
 
-
 // BacklogAhead returns a topic whose unconsumed messages may be earlier ones like rec, or "". That is
 // its own topic, or any light queue if it names some. rec is a copy of the message at a position.
 //
