@@ -233,10 +233,14 @@ func TestALongOutageAtMaxBytesDoesNotStopTheConsumer(t *testing.T) {
 					require.NoError(t, second(r.c.Admin().ResetOffsets(t.Context(), "G", "T", time.UnixMilli(1))))
 					r.sent = int(agreedLag(t, r.c, "G"))
 				}
+				outageCalls := testenv.Size(2000, 50000)
+				if tc.names > 0 { // each lite topic fails once a second, and requireConsumed waits an hour
+					outageCalls = min(outageCalls, 3000*tc.names)
+				}
 				var calls, handled atomic.Int64
 				co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, LiteTopics: tc.names > 0, MaxReconsume: 1 << 30,
 					Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
-						if calls.Add(1) < testenv.Size[int64](2000, 50000) {
+						if calls.Add(1) < int64(outageCalls) {
 							return pocketmq.RetryIn(errTrial, time.Second)
 						}
 						handled.Add(1)
