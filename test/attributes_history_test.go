@@ -179,7 +179,7 @@ func (h *attributeHistory) start(name string, topics map[string]int) {
 
 func (h *attributeHistory) elect() {
 	id := h.rng.Int64N(3)
-	h.c.Network().Delay(fmt.Sprint("elects/", id), "ns-0", pick(h.rng, []time.Duration{0, 100 * time.Millisecond}))
+	h.c.Links().Delay(fmt.Sprint("elects/", id), "ns-0", pick(h.rng, []time.Duration{0, 100 * time.Millisecond}))
 	h.rec.Op("elect %d: %v", id, h.c.Elect(h.t.Context(), "elects", id))
 }
 

@@ -82,10 +82,10 @@ func TestAnOffsetCommittedInALostTailSkipsNothing(t *testing.T) {
 		co := consumer(t, c, cfg)
 		time.Sleep(time.Minute)
 		require.NoError(t, co.Close())
-		c.Network().Cut("broker-a/0", "broker-a/1")
+		c.Links().Cut("broker-a/0", "broker-a/1")
 		refill(t, c)
 		time.Sleep(10 * time.Second) // the slave's offsets come to the master before its log does
-		c.Network().HealAll()
+		c.Links().HealAll()
 		time.Sleep(time.Minute)
 		consumer(t, c, cfg)
 		time.Sleep(time.Minute)

@@ -34,9 +34,9 @@ func TestAReaderThatMissesTheDeletionOfALightQueueResumesAtItsStart(t *testing.T
 					time.Sleep(time.Second)
 					sendToBox(t, c, numbered(0, 5))
 					time.Sleep(10 * time.Second)
-					c.Network().Cut(reader.ClientID(), "*")
+					c.Links().Cut(reader.ClientID(), "*")
 					if away == "stopped" {
-						c.Network().HealAll()
+						c.Links().HealAll()
 						require.NoError(t, reader.Shutdown(t.Context()))
 					}
 					time.Sleep(time.Second)
@@ -45,7 +45,7 @@ func TestAReaderThatMissesTheDeletionOfALightQueueResumesAtItsStart(t *testing.T
 					if away == "failover" {
 						require.NoError(t, c.Kill("broker-a", masterOf(c)))
 					}
-					c.Network().HealAll()
+					c.Links().HealAll()
 					if away == "stopped" {
 						consumer(t, c, cfg)
 					}

@@ -56,7 +56,7 @@ func TestAFailedAddGroupWithMessagesCountsAsStopped(t *testing.T) {
 				ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
 				added := pocketmq.BrokerGroup{Name: "added", Slaves: 1}
-				c.Network().Drop("added/1", "ns-0")
+				c.Links().Drop("added/1", "ns-0")
 				adding, cancel := context.WithCancel(ctx)
 				failed := make(chan error)
 				go func() { failed <- c.AddGroup(adding, added) }()
@@ -65,7 +65,7 @@ func TestAFailedAddGroupWithMessagesCountsAsStopped(t *testing.T) {
 				assert.NoError(t, callAs(t, c.Transport(), c.Broker("added", 0), acl.Credentials{}, &message))
 				cancel()
 				require.Error(t, <-failed)
-				c.Network().HealAll()
+				c.Links().HealAll()
 				assert.Equal(t, []string{"added"}, stoppedBrokers(t, c))
 				assert.Len(t, c.Status().Unconfigured, 1)
 
@@ -179,9 +179,9 @@ func retentionsOf(t *testing.T, c *pocketmq.Cluster, topic string) map[string]ti
 
 func TestAChangeDuringAddGroupReachesTheNewGroup(t *testing.T) {
 	for name, slow := range map[string]func(*pocketmq.Cluster){
-		"it registers late": func(c *pocketmq.Cluster) { c.Network().Delay("added", "*", 100*time.Millisecond) },
+		"it registers late": func(c *pocketmq.Cluster) { c.Links().Delay("added", "*", 100*time.Millisecond) },
 		"the change is slow": func(c *pocketmq.Cluster) {
-			c.Network().Delay("added", "*", 100*time.Millisecond)
+			c.Links().Delay("added", "*", 100*time.Millisecond)
 			c.Inject(pocketmq.Fault{Code: protocol.CodeUpdateGroup, Node: "broker-a", Delay: 2 * time.Second})
 		},
 	} {
@@ -339,12 +339,12 @@ func TestAnAddGroupThatFailsAfterAnElectionCanBeRepeated(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, added := run(t, pocketmq.ClusterConfig{}), trio()[0]
 		added.Name, added.Config.Replication, added.Config.MinInSyncReplicas = "added", pocketmq.SyncReplication, 2
-		c.Network().Cut("added/0", "added/1")
-		c.Network().Cut("added/0", "added/2")
+		c.Links().Cut("added/0", "added/1")
+		c.Links().Cut("added/0", "added/2")
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		require.Error(t, c.AddGroup(ctx, added))
-		c.Network().HealAll()
+		c.Links().HealAll()
 		assert.NoError(t, c.AddGroup(t.Context(), added))
 	})
 }

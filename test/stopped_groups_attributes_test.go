@@ -107,8 +107,8 @@ func TestTheNextMasterCopiesTheAttributesThatItsPredecessorLacked(t *testing.T) 
 				require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
 				require.NoError(t, a.Close())
 				require.NoError(t, callAs(t, c.Transport(), c.Master("b"), acl.Credentials{}, firstSend()))
-				c.Network().Delay("b/1", "ns-0", 100*time.Millisecond) // it is elected before it learns of a
-				c.Network().Delay("b/2", "ns-0", 100*time.Millisecond)
+				c.Links().Delay("b/1", "ns-0", 100*time.Millisecond) // it is elected before it learns of a
+				c.Links().Delay("b/2", "ns-0", 100*time.Millisecond)
 				handOver(t, c)
 				time.Sleep(time.Minute)
 				startOutside(t, c, "a", dir)
@@ -257,7 +257,7 @@ func TestAnElectionCausesNoWarningOfAReplacedBroker(t *testing.T) {
 		var log lockedBuffer
 		c := run(t, pocketmq.ClusterConfig{Groups: trio(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		time.Sleep(time.Minute) // the slaves register with the master's epoch
-		c.Network().Delay("broker-a/1", "ns-0", 100*time.Millisecond)
+		c.Links().Delay("broker-a/1", "ns-0", 100*time.Millisecond)
 		require.NoError(t, c.Elect(t.Context(), "broker-a", 1))
 		assert.NotContains(t, log.String(), "has replaced a connected one")
 	})

@@ -55,8 +55,8 @@ func TestABackupHasTheChangesThatARunningGroupHasMissed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cfg := pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}}
 		c := run(t, cfg)
-		c.Network().Cut("b", "ns-0")
-		c.Network().Cut("a", "b")
+		c.Links().Cut("b", "ns-0")
+		c.Links().Cut("a", "b")
 		time.Sleep(time.Second)
 		require.NoError(t, c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: time.Hour}))
 		cfg.Dir = t.TempDir()

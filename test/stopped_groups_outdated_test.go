@@ -40,10 +40,10 @@ func retriesAt(t *testing.T, c *pocketmq.Cluster, b *pocketmq.Broker) int {
 func TestAnUpdateReachesABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
-		c.Network().Drop("broker-a/0", "ns-0")
+		c.Links().Drop("broker-a/0", "ns-0")
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T"}))
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
-		c.Network().HealAll()
+		c.Links().HealAll()
 		time.Sleep(time.Minute)
 		settings, err := c.Admin().TopicSettings(ctx, "T")
 		require.NoError(t, err)
@@ -55,11 +55,11 @@ func TestAnUpdateReachesABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
 func TestAnUpdateReachesAnUnresponsiveBrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
-		c.Network().Drop("broker-a/0", "ns-0")
+		c.Links().Drop("broker-a/0", "ns-0")
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T"}))
 		c.Inject(pocketmq.Fault{Code: protocol.CodeGetTopicConfig, Node: "broker-a/0", Delay: time.Minute, Times: 2})
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
-		c.Network().HealAll()
+		c.Links().HealAll()
 		time.Sleep(2 * time.Minute)
 		settings, err := c.Admin().TopicSettings(ctx, "T")
 		require.NoError(t, err)
@@ -73,9 +73,9 @@ func TestAnUnreachableBrokerWithoutTheTopicFailsNoUpdate(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", Brokers: []string{"broker-a"}}))
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
-		c.Network().Drop("*", "broker-b/0")
+		c.Links().Drop("*", "broker-b/0")
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
-		c.Network().HealAll()
+		c.Links().HealAll()
 		require.NoError(t, c.Admin().UpdateGroup(ctx, "g", pocketmq.GroupUpdate{MaxReconsume: new(3)}))
 		settings, err := c.Admin().TopicSettings(ctx, "T")
 		require.NoError(t, err)
@@ -86,7 +86,7 @@ func TestAnUnreachableBrokerWithoutTheTopicFailsNoUpdate(t *testing.T) {
 func TestQueriesAndResetsReachABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
-		c.Network().Drop("broker-a/0", "ns-0")
+		c.Links().Drop("broker-a/0", "ns-0")
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
 		send := &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "T", Body: []byte("x"), BornTime: time.Now()}
@@ -95,7 +95,7 @@ func TestQueriesAndResetsReachABrokerThatIsMissingFromTheTopicsRoute(t *testing.
 		require.NoError(t, err)
 		assert.EqualValues(t, 1, stats[queue("T", "broker-a", 0)].MaxOffset)
 		require.NoError(t, c.Admin().SkipBacklog(ctx, "g", "T"))
-		c.Network().HealAll()
+		c.Links().HealAll()
 		time.Sleep(time.Minute)
 		offsets, err := c.Admin().Offsets(ctx, "g", "T")
 		require.NoError(t, err)

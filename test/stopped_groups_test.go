@@ -396,14 +396,14 @@ func TestAnUpdateRestoresNoSettingFromAnOutdatedSlave(t *testing.T) {
 		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
 		time.Sleep(time.Minute)
-		c.Network().Cut("broker-a/0", "broker-a/1")
+		c.Links().Cut("broker-a/0", "broker-a/1")
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{ReadQueues: new(2)}))
 		require.NoError(t, c.Admin().UpdateGroup(ctx, "g", pocketmq.GroupUpdate{MaxReconsume: new(3)}))
 		c.Links().Delay("*", "broker-a/0", 1500*time.Millisecond) // a query leaves the master after half of its time
 		admin := adminWithin(t, c, 5*time.Second)
 		_ = admin.UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}) // it may time out
 		_ = admin.UpdateGroup(ctx, "g", pocketmq.GroupUpdate{FIFO: new(true)})
-		c.Network().HealAll()
+		c.Links().HealAll()
 		time.Sleep(time.Minute)
 		topics, err := admin.TopicSettings(ctx, "T")
 		require.NoError(t, err)
