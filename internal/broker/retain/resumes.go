@@ -21,6 +21,9 @@ func (p *Policy) BacklogAhead(rec *message.Record, position int64) string {
 	names, _ := message.Property(rec.Properties, message.PropInnerMultiDispatch)
 	hasLightQueues := names != "" && !lite.IsQueue(names)
 	isRetry := p.isRetry(position)
+	if isRetry && names == "" {
+		return ""
+	}
 	for r := range p.readers() {
 		topic := lite.Topic(r.queue.Topic).Owner()
 		awaitsItsAge := r.group == "" && p.Meta.MaxAge(topic) > 0
@@ -28,7 +31,7 @@ func (p *Policy) BacklogAhead(rec *message.Record, position int64) string {
 			continue
 		}
 		isAlike := topic == rec.Topic || hasLightQueues && message.IsLightQueue(topic)
-		addsDebt := names != "" && message.IsLightQueue(r.queue.Topic)
+		addsDebt := message.IsLightQueue(r.queue.Topic)
 		if isAlike && (addsDebt || !isRetry) {
 			return topic
 		}
