@@ -62,6 +62,7 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	if hasDeleted {
 		g.signals.wakeJanitor()
 	}
+	g.warnUncleanable(state)
 	g.fresh = state
 	g.ledger.publish(state, probe.written, probe.dispatched)
 	g.verdict = &verdict{full: g.noteTightest(state, d)}
@@ -251,6 +252,14 @@ func (g *diskGuard) warnShort(l limit, short bool) {
 			"free", l.free, "wanted", l.wanted, "log", g.log.Size(), risk.Stalled())
 	}
 	g.warnedShort = short
+}
+
+// warnUncleanable reports when the invariant ends. Admission alone never causes that.
+func (g *diskGuard) warnUncleanable(state *spaceState) {
+	if state.isUncleanable() && !g.ledger.state().isUncleanable() {
+		g.cfg.Logger.Warn("store: the disk may be too full to move the kept messages; free disk space, or consume the oldest ones",
+			"dir", g.cfg.Dir, "free", g.diskFree.Load(), risk.Stalled())
+	}
 }
 
 // noteDeleted follows the deletion of log files of some size.

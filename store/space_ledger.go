@@ -38,6 +38,16 @@ type spaceState struct {
 	uncountedDebt int64
 }
 
+// isUncleanable reports whether a disk lacks the space to move the records that are still to be delivered.
+func (s *spaceState) isUncleanable() bool {
+	for i, l := range s.limits {
+		if s.floors[i].deficit == uncleanable && l.owes(s.load) {
+			return true
+		}
+	}
+	return false
+}
+
 // cleaningPlan is what the cleaner should do for space.
 type cleaningPlan struct {
 	files     int   // worth cleaning, from the start of the log; 0 = none
@@ -227,7 +237,8 @@ func (l *ledger) mayUseLastBytes(f floors, k cost, p Purpose, serves int64) bool
 	files := l.log.Files()
 	if f.deficit == sharesShrunk { // a step would have to copy the served record too
 		mayExceedShare := k.bytes > f.gain/2
-		return mayExceedShare && l.log.Search(files, serves) <= 0
+		isInFirstFile := l.log.Search(files, serves) == 0 // a record from an earlier file has moved, to any other
+		return mayExceedShare && isInFirstFile
 	}
 	return serves <= files[0].Base || l.log.BytesUpTo(files, serves-1)-files[0].Header.Bytes <= 2*l.cfg.FileSize
 }

@@ -144,6 +144,20 @@ func TestASmallDeficitLeavesTheCleanerItsShare(t *testing.T) {
 	})
 }
 
+func TestAMovedRecordIsNotInTheFirstFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLogDisk(t)
+		d.put("a", 1, 400)
+		d.put("garbage", 20, 64)
+		d.put("a", 3, 400)
+		d.leave(800)
+		require.NoError(t, d.step(nil))
+		require.Greater(t, d.Positions().Min, int64(1))
+		d.leave(800)
+		assert.ErrorIs(t, d.try("b", 400, AppendOptions{Purpose: ForDelivery, Serves: 1}), ErrDiskFull)
+	})
+}
+
 func TestADeletionDuringAMeasurementCausesNoDeficit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var keepFrom atomic.Int64

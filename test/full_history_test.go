@@ -38,8 +38,8 @@ const (
 // TestFullBrokerHistories checks that one Durable broker with a small limit delivers and frees
 // whatever it accepts. Each seed draws a fullMix, runs its operations, and ends without faults.
 //
-// Throughout, no message is lost, the directory stays within its limit, a few waiting messages
-// do not stop sends, and a dead letter does not return to its handler.
+// Throughout, no message is lost, the directory stays within its limit, the cleaner keeps its share,
+// a few waiting messages do not stop sends, and a dead letter does not return to its handler.
 func TestFullBrokerHistories(t *testing.T) {
 	t.Parallel()
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 100)), runFullHistory)
@@ -76,6 +76,7 @@ type fullHistory struct {
 	limit    int64          // MaxBytes, or the size of the disk; 0 = none
 	bounded  bool           // the directory must stay within limit
 	taken    atomic.Int64   // of the disk, by another program
+	lostDisk atomic.Bool    // another program has taken some since the last drain
 	measured int64          // the log's end when the directory was last measured
 	refusal  error          // the last ErrDiskFull
 	values   map[string]int // of the table: the size by key
@@ -186,6 +187,10 @@ func (h *fullHistory) onEvent(e pocketmq.Event) {
 	case pocketmq.TransactionDiscarded:
 		if !h.mix.Discards {
 			h.violateLocked("a transaction is discarded: %+v", e)
+		}
+	case pocketmq.MessagesAtRisk:
+		if strings.Contains(e.Text, uncleanableWarning) && !h.lostDisk.Load() {
+			h.violateLocked("the broker has used up the cleaner's share: %s", e.Text)
 		}
 	case pocketmq.UnconsumedDeleted:
 		i := slices.IndexFunc(h.groups, func(g *fullGroup) bool { return g.name == e.Group })
@@ -358,6 +363,7 @@ func (h *fullHistory) exhaustDisk() {
 	h.stopGroups()
 	h.sendUntilRefused()
 	h.rec.Op("the disk is full")
+	h.lostDisk.Store(true)
 	require.NoError(h.t, h.c.FullDisk("broker-a", 0, true))
 	h.startGroups()
 	time.Sleep(pick(h.rng, []time.Duration{time.Second, 12 * time.Second, 30 * time.Second}))
@@ -399,6 +405,7 @@ func (h *fullHistory) shareDisk() {
 		return
 	}
 	free := max(h.limit-h.size(), 0)
+	h.lostDisk.Store(true)
 	h.taken.Store(free * pick(h.rng, []int64{50, 90, 100}) / 100)
 	h.rec.Op("another program takes %d of %d free KiB", h.taken.Load()>>10, free>>10)
 }
@@ -466,6 +473,7 @@ func (h *fullHistory) drain() {
 		h.t.Fatalf("messages are unfinished after %v without faults", drainTime)
 	}
 	h.deleteDeadLetters()
+	h.lostDisk.Store(false)
 	h.rec.Op("all is finished after %v", time.Since(began))
 }
 

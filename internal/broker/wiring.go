@@ -336,6 +336,7 @@ func (b *Broker) wireLogState() *logstate.Log {
 		BacklogAhead: func(rec *message.Record, position int64) string { return b.retention.BacklogAhead(rec, position) },
 		GroupBehind:  func(position int64) string { return b.retention.GroupBehind(position) },
 	})
+	log.StoredAt = b.transactions.State.StoredAt
 	b.popState = pop.NewState()
 	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state, b.popState, b.shifts, &b.meta.Machine)
 	b.runner.Disk, b.runner.BeforeSave, log.Runner = b.disk, b.meta.Persist, b.runner

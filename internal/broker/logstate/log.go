@@ -35,6 +35,8 @@ type Log struct {
 	Replica *replication.Replica
 	Stats   *stats.Stats
 	Chaos   chaos.Hooks
+	// StoredAt returns the latest position of an entry. Only a transaction is named by an earlier one.
+	StoredAt func(position int64) int64
 }
 
 // Err returns a wire error if the state is incomplete.
@@ -102,10 +104,9 @@ func (l *Log) AppendPrefix(records []message.Record) (written int, _ error) {
 }
 
 func (l *Log) deliver(records []message.Record) (written int, _ error) {
-	if len(records) == 0 {
-		return 0, nil
-	}
-	return l.appendBatches(replication.Options{Purpose: store.ForDelivery, Serves: statemark.ClosedBy(&records[0])}, records)
+	return l.appendBatches(records, func(first *message.Record) replication.Options {
+		return replication.Options{Purpose: store.ForDelivery, Serves: l.StoredAt(statemark.ClosedBy(first))}
+	})
 }
 
 // Move is Append for records that take waiting messages out of files that are to be deleted.
@@ -120,13 +121,15 @@ func (l *Log) AppendFor(purpose store.Purpose, serves int64, records ...message.
 
 // AppendWith is AppendFor with all options but Wait.
 func (l *Log) AppendWith(opts replication.Options, records ...message.Record) error {
-	_, err := l.appendBatches(opts, records)
+	_, err := l.appendBatches(records, func(*message.Record) replication.Options { return opts })
 	return err
 }
 
-func (l *Log) appendBatches(opts replication.Options, records []message.Record) (written int, _ error) {
-	opts.Wait = replication.NoWait
+// appendBatches calls optionsOf with the first record of each batch.
+func (l *Log) appendBatches(records []message.Record, optionsOf func(*message.Record) replication.Options) (written int, _ error) {
 	for len(records) > 0 {
+		opts := optionsOf(&records[0])
+		opts.Wait = replication.NoWait
 		batch := l.Storage.Store().NewBatch()
 		topic := records[0].Topic
 		queue := records[0].QueueID

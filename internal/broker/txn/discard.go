@@ -81,7 +81,8 @@ func (s *Service) appendResumed(ctx context.Context, rec *message.Record, positi
 		if err := batch.Add(rec); err != nil {
 			return err
 		}
-		_, err := s.Log.Replica.Append(ctx, batch, replication.Options{Wait: replication.NoWait, Purpose: purpose, Serves: position})
+		// It serves no record: a group may keep the discarded one for long.
+		_, err := s.Log.Replica.Append(ctx, batch, replication.Options{Wait: replication.NoWait, Purpose: purpose})
 		return err
 	}
 	err := write(store.ForReplacement)

@@ -30,7 +30,7 @@ func (s *Service) Move(ctx context.Context, upTo int64) error {
 		if e.Position > upTo {
 			break
 		}
-		if s.State.storedAt(e.Position) > upTo {
+		if s.State.StoredAt(e.Position) > upTo {
 			continue
 		}
 		if err := s.move(ctx, e.Position); err != nil {
@@ -55,7 +55,7 @@ func (s *Service) move(ctx context.Context, position int64) error {
 		return err
 	}
 	v, err := s.read(position)
-	if s.Log.Replica.IsLost(s.State.storedAt(position), err) {
+	if s.Log.Replica.IsLost(s.State.StoredAt(position), err) {
 		defer s.wrote(lock)
 		return s.Log.GiveUp(statemark.Transaction, position, err)
 	} else if err != nil {
@@ -82,9 +82,9 @@ func firstStored(v message.View) (millis int64, host netip.AddrPort) {
 // read returns the record at a position as it was first stored, also if the transaction has moved.
 // Its errors are the store's.
 func (s *Service) read(position int64) (message.View, error) {
-	at := s.State.storedAt(position)
+	at := s.State.StoredAt(position)
 	v, err := s.Log.Read(at)
-	if now := s.State.storedAt(position); err != nil && now != at { // it has moved meanwhile
+	if now := s.State.StoredAt(position); err != nil && now != at { // it has moved meanwhile
 		at = now
 		v, err = s.Log.Read(at)
 	}
@@ -99,10 +99,10 @@ func (s *Service) read(position int64) (message.View, error) {
 }
 
 // shift returns by how many milliseconds a transaction was fast-forwarded since it was stored or moved.
-func (s *Service) shift(position int64) int64 { return s.Shift(s.State.storedAt(position)) }
+func (s *Service) shift(position int64) int64 { return s.Shift(s.State.StoredAt(position)) }
 
-// storedAt returns the position of the latest record of a transaction.
-func (s *State) storedAt(position int64) int64 {
+// StoredAt returns the position of the latest record of a transaction.
+func (s *State) StoredAt(position int64) int64 {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	return cmp.Or(s.moved[position], position)

@@ -1,0 +1,96 @@
+package pocketmq_test
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// uncleanableWarning is part of the store's warning that the cleaner has lost its share.
+const uncleanableWarning = "too full to move the kept messages"
+
+// largeBody is the size of the waiting messages of a deficitRig.
+const largeBody = 400 << 10
+
+// deficitRig is a durable broker whose disk another program can fill. A consumer keeps up with it.
+type deficitRig struct {
+	t    *testing.T
+	c    *pocketmq.Cluster
+	p    *pocketmq.Producer
+	size atomic.Int64 // of the disk
+	log  warningLines
+}
+
+func newDeficitRig(t *testing.T) *deficitRig {
+	r := &deficitRig{t: t}
+	r.size.Store(12 << 20)
+	broker := pocketmq.BrokerConfig{
+		MinFreeBytes: 1 << 20, CommitLogFileSize: 64 << 10, Logger: r.log.logger(),
+		FreeBytes: func(dir string) (int64, error) { return max(r.size.Load()-diskUsage(dir), 0), nil },
+	}
+	r.c = run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: pair(0, broker)})
+	receiving(t, r.c, "T")
+	r.p = producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
+	return r
+}
+
+func (r *deficitRig) send(size int, delay time.Duration) {
+	require.NoError(r.t, second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, size), Delay: delay})))
+}
+
+// leave sets the free space, and waits until the broker has acted on it.
+func (r *deficitRig) leave(bytes int64) {
+	synctest.Wait()
+	r.size.Store(diskUsage(r.c.Master("broker-a").Dir()) + bytes)
+	time.Sleep(time.Minute)
+}
+
+// roomForOneCopy allows a step of the cleaner or a delivery, but not both.
+const roomForOneCopy = largeBody * 7 / 4
+
+func TestMovedTransactionsAreCommittedInADeficit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDeficitRig(t)
+		var open []protocol.EndTransactionRequest
+		for range 3 {
+			open = append(open, prepareRaw(t, r.c, "T", strings.Repeat("x", largeBody)))
+		}
+		for range 10 {
+			r.send(largeBody, 0)
+		}
+		r.leave(roomForOneCopy)
+		require.Greater(t, r.c.Master("broker-a").Status().MinPosition, open[2].Position, "all have moved")
+		for range 3 { // the broker deletes the rest of the consumed messages
+			r.leave(roomForOneCopy)
+		}
+
+		require.ErrorIs(t, endRaw(t, r.c, open[2], protocol.TransactionCommit), pocketmq.ErrDiskFull, "it is not in the first file")
+		for _, q := range open {
+			require.NoError(t, endRaw(t, r.c, q, protocol.TransactionCommit))
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
+func TestATimerOfTheFirstFileLendsNoSpaceToOthersThatAreDue(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDeficitRig(t)
+		r.send(1, 2*time.Minute)
+		r.send(largeBody, time.Hour)
+		r.send(largeBody, 2*time.Minute)
+		r.leave(roomForOneCopy)
+		time.Sleep(5 * time.Minute)
+		assert.NotContains(t, r.log.String(), uncleanableWarning)
+
+		r.leave(largeBody / 2)
+		assert.Equal(t, 1, strings.Count(r.log.String(), uncleanableWarning))
+	})
+}
