@@ -115,10 +115,18 @@ func (c *Config) storedBytes(size int64) int64 { return c.footprintOf(size).tota
 // keptCost returns the later cost of a message in its queues. They share the record until it is
 // moved, which gives each light queue a copy.
 func (c *Config) keptCost(record message.View) int64 {
-	total := int64(firstCopyBytes)
-	for name := range bytes.SplitSeq(lightQueuesOf(record), []byte{','}) {
+	names := lightQueuesOf(record)
+	if len(names) == 0 {
+		return firstCopyBytes
+	}
+	return firstCopyBytes + c.lightCost(names, len(record), furtherKeyBytes(record))
+}
+
+// lightCost returns the cost of a record of some size in light queues. keys is its furtherKeyBytes.
+func (c *Config) lightCost(names []byte, size int, keys int64) (total int64) {
+	for name := range bytes.SplitSeq(names, []byte{','}) {
 		if len(name) > 0 {
-			total += c.storedBytes(int64(len(record)+copyFixed+lightOffsetsRoom(1))) + survivorBytes + furtherKeyBytes(record)
+			total += c.storedBytes(int64(size+copyFixed+lightOffsetsRoom(1))) + survivorBytes + keys
 			total += c.sweepOf(len(name)).total() + queueBytes(len(name), 1) + consumerBytes(len(name))
 		}
 	}

@@ -58,6 +58,9 @@ type load struct {
 	postponed int64
 	// pinnedState is the part of live that Config.Pins gives in bytes. It grows with deliveries that stay unfinished.
 	pinnedState int64
+	// resumed is the debt that discarded transactions have passed to their resumed copies. It returns
+	// if they are still kept after the commit, so only deliveries may use it.
+	resumed int64
 	// consumed is the debt that an offset reset can add. Deleting the consumed records ends it.
 	consumed int64
 	waiting  bool // some of the live records have yet to enter their queues
@@ -102,7 +105,7 @@ func (l limit) reserved(ld load) int64 {
 	if !l.owes(ld) {
 		return ld.consumed
 	}
-	return ld.debt + ld.consumed + l.shares(ld).total()
+	return ld.debt + ld.consumed + ld.resumed + l.shares(ld).total()
 }
 
 // needed returns the free space below which the store is full. The margin lets a measurement see
@@ -153,9 +156,10 @@ func (l limit) floors(ld load, room int64) floors {
 	sh := l.shares(ld)
 	f := l.floorsInRoom(ld, sh, room)
 	f.room = room
+	f.outcome += ld.resumed
 	missing := sh.belowOutcomes() - l.room(ld)
 	f.replacement, f.postponement = f.delivery, f.delivery
-	f.resumable = l.unit()/4 - missing - max(sh.outcomes-ld.outcomes, 0)
+	f.resumable = l.unit()/4 - missing - ld.resumed - max(sh.outcomes-ld.outcomes, 0)
 	if missing > l.unit()/4 {
 		f.replacement = unreachableFloor
 	}

@@ -25,8 +25,9 @@ type surveyor struct {
 	// mu guards what earlier surveys have read, so that a survey reads only what is new. It is taken with no other lock.
 	mu struct {
 		sync.Mutex
-		runs    map[DeletionReason]runCache
-		waiting map[int64]waitingRecord // by position
+		runs      map[DeletionReason]runCache
+		waiting   map[int64]waitingRecord // by position
+		discarded map[*consumequeue.Queue]discardedScan
 	}
 }
 
@@ -52,6 +53,8 @@ type waitingRecord struct {
 	size, later int64
 	fanOut      int64
 	isOutcome   bool
+	resume      *resumeCost    // of the retry of a discarded transaction
+	transaction *transactionID // of an open one with light queues
 }
 
 // pin is an item of Config.Pins.
@@ -99,6 +102,11 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 	}
 	c.noteFanOut()
 	c.addPins(pins)
+	if why == DeletedForSpace {
+		if err := c.addDiscarded(needs); err != nil {
+			return nil, err
+		}
+	}
 	c.addUndispatched()
 	c.addDerivedFiles()
 	if sv.mu.runs == nil {
@@ -330,12 +338,18 @@ func (c *counting) readWaiting(position int64) waitingRecord {
 	if err != nil {
 		return waitingRecord{}
 	}
-	return waitingRecord{
+	w := waitingRecord{
 		size:      int64(len(record)),
 		later:     c.cfg.waitingCost(record),
 		fanOut:    fanOutOf(record),
 		isOutcome: isOutcomeTopic(destinationOf(record)),
+		resume:    c.cfg.resumeCostOf(record),
 	}
+	_, isTransaction := message.PropertyBytes(record.Properties(), message.PropProducerGroup)
+	if isTransaction && len(lightQueuesOf(record)) > 0 {
+		w.transaction = new(transactionOf(record))
+	}
+	return w
 }
 
 // addUndispatched counts the records that are in no queue yet as live.
@@ -360,6 +374,7 @@ type survey struct {
 	outcomes    int64      // see load
 	pinnedState int64      // see load
 	postponed   int64      // see load
+	resumed     int64      // see load
 	waiting     bool       // see load
 	fanOut      int64      // about the largest of a live record; see cost
 	keyDensity  float64    // bytes of key index per byte of log

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
@@ -54,9 +56,12 @@ func TestRetriesOfDiscardedTransactionsAreResumedPastABacklog(t *testing.T) {
 	skipUnlessLong(t)
 	t.Run("plain", func(t *testing.T) { resumeRetries(t, "") })
 	t.Run("lite", func(t *testing.T) { resumeRetries(t, "a") })
+	t.Run("light", func(t *testing.T) { resumeRetries(t, "", "%LMQ%a", "%LMQ%b") })
+	t.Run("light with two groups", func(t *testing.T) { resumeRetries(t, "", "%LMQ%a", "%LMQ%a") })
 }
 
-func resumeRetries(t *testing.T, liteTopic string) {
+// resumeRetries starts one group for the topic, one for its lite topic, and one for each item of lightQueues.
+func resumeRetries(t *testing.T, liteTopic string, lightQueues ...string) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1}),
 			Timings: pocketmq.Timings{TransactionScan: time.Second, TransactionImmunity: time.Second}})
@@ -72,7 +77,7 @@ func resumeRetries(t *testing.T, liteTopic string) {
 				return decide(ctx)
 			}})
 		for range 400 {
-			m := &pocketmq.Message{Topic: "T", LiteTopic: liteTopic, Body: make([]byte, 8000)}
+			m := &pocketmq.Message{Topic: "T", LiteTopic: liteTopic, LightQueues: slices.Compact(slices.Clone(lightQueues)), Body: make([]byte, 8000)}
 			if _, err := p.SendInTransaction(t.Context(), m, decide); err == nil {
 				r.sent++
 			}
@@ -93,16 +98,59 @@ func resumeRetries(t *testing.T, liteTopic string) {
 				Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return nil })})
 		}
 		var handled atomic.Int64
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"),
-			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
-				if m.ReconsumeTimes == 0 {
-					return pocketmq.RetryIn(errTrial, time.Second)
-				}
-				handled.Add(1)
-				return nil
-			})})
-		for began := time.Now(); handled.Load() < int64(r.sent); time.Sleep(10 * time.Second) {
-			require.Less(t, time.Since(began), 30*time.Minute, "%d of %d are handled: %+v", handled.Load(), r.sent, r.c.Master("broker-a").Status().Kept)
+		failOnce := pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			if m.ReconsumeTimes == 0 {
+				return pocketmq.RetryIn(errTrial, time.Second)
+			}
+			handled.Add(1)
+			return nil
+		})
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: failOnce})
+		for i, name := range lightQueues {
+			consumer(t, r.c, pocketmq.ConsumerConfig{Group: fmt.Sprint("light", i), LightParent: "T", Subscriptions: all(name), Handler: failOnce})
 		}
+		want := int64(r.sent * (1 + len(lightQueues)))
+		for began := time.Now(); handled.Load() < want; time.Sleep(10 * time.Second) {
+			require.Less(t, time.Since(began), 30*time.Minute, "%d of %d are handled: %+v", handled.Load(), want, r.c.Master("broker-a").Status().Kept)
+		}
+	})
+}
+
+func TestADiscardedTransactionKeepsTheRoomForItsLightQueues(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const size, copies = 200 << 10, 3
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
+		checkedProducer(t, r.c, pocketmq.TransactionUnknown)
+		// fits sends until the broker is full, and deletes those messages again.
+		fits := func() (bytes int) {
+			time.Sleep(3 * time.Minute)
+			require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "filler"}))
+			p := producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
+			m := pocketmq.Message{Topic: "filler", Body: make([]byte, 32<<10)}
+			for second(p.Send(t.Context(), new(m))) == nil {
+				bytes += len(m.Body)
+				time.Sleep(2 * time.Second)
+			}
+			require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), "filler"))
+			return bytes
+		}
+		prepareRaw(t, r.c, "T", strings.Repeat("x", size), message.PropInnerMultiDispatch, "%LMQ%a,%LMQ%b,%LMQ%c")
+		limit := smallLimit*2/3 - (1+copies)*size // a third is for the shares and the broker's other files
+		assert.Less(t, fits(), limit, "discarded")
+
+		var failure atomic.Pointer[error]
+		failure.Store(new(pocketmq.RetryIn(errTrial, time.Hour)))
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic),
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return *failure.Load() })})
+		assert.Less(t, fits(), limit, "a retry")
+
+		failure.Store(new(pocketmq.DeadLetter(errTrial)))
+		require.NoError(t, r.c.FastForward(t.Context(), time.Hour))
+		assert.Less(t, fits(), limit, "a dead letter")
+		crashAndRestart(t, r.c)
+		assert.Less(t, fits(), limit, "after a restart")
+
+		require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), message.DLQTopic("resumer")))
+		assert.Greater(t, fits(), limit+copies*size)
 	})
 }

@@ -12,18 +12,13 @@ import (
 // BacklogAhead returns a topic whose unconsumed messages may be earlier ones like rec, or "". That is
 // its own topic, or any light queue if it names some. rec is a copy of the message at a position.
 //
-// A retry holds space that the backlog's outcomes may need. So it waits only for lite topics and
-// light queues, whose copies are all that it adds to the debt.
+// A retry holds space that the backlog's outcomes may need. So it waits for none.
 func (p *Policy) BacklogAhead(rec *message.Record, position int64) string {
-	if !p.Meta.KeepsUnconsumed() {
+	if !p.Meta.KeepsUnconsumed() || p.isRetry(position) {
 		return ""
 	}
 	names, _ := message.Property(rec.Properties, message.PropInnerMultiDispatch)
 	hasLightQueues := names != "" && !lite.IsQueue(names)
-	isRetry := p.isRetry(position)
-	if isRetry && names == "" {
-		return ""
-	}
 	for r := range p.readers() {
 		topic := lite.Topic(r.queue.Topic).Owner()
 		awaitsItsAge := r.group == "" && p.Meta.MaxAge(topic) > 0
@@ -31,8 +26,7 @@ func (p *Policy) BacklogAhead(rec *message.Record, position int64) string {
 			continue
 		}
 		isAlike := topic == rec.Topic || hasLightQueues && message.IsLightQueue(topic)
-		addsDebt := message.IsLightQueue(r.queue.Topic)
-		if isAlike && (addsDebt || !isRetry) {
+		if isAlike {
 			return topic
 		}
 	}

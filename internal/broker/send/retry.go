@@ -13,9 +13,9 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
-	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -251,7 +251,7 @@ func (h *Handlers) copyRecord(v message.View) message.Record {
 	old := withoutOrigin(string(v.Properties()))
 	props := make([]byte, 0, len(old)+len(v.Topic())+128)
 	props = message.AppendWithout(props, old, message.PropDelay, message.PropWait, message.PropRealTopic, message.PropRealQueueID, message.PropPopCK)
-	props = statemark.AppendDiscarded(props, v)
+	props = discarded.AppendDestination(props, v)
 	if _, ok := message.Property(old, message.PropRetryTopic); !ok {
 		props = message.AppendProperty(props, message.PropRetryTopic, string(v.Topic()))
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
@@ -27,7 +28,7 @@ func (s *Service) discard(ctx context.Context, v message.View, reason string) er
 	}
 	t := s.describe(v)
 	rec := statemark.Transaction.Copy(v, 0)
-	props := withoutDiscardProperties(rec.Properties)
+	props := discarded.WithoutProperties(rec.Properties)
 	props = message.AppendProperty(props, message.PropRealTopic, t.Topic)
 	props = message.AppendProperty(props, message.PropRealQueueID, strconv.Itoa(t.QueueID))
 	props = message.AppendProperty(props, message.PropTransactionCheckTimes, strconv.Itoa(t.Checks))
@@ -46,10 +47,6 @@ func (s *Service) discard(ctx context.Context, v message.View, reason string) er
 		s.Events.TransactionDiscarded(t, reason)
 		return nil
 	})
-}
-
-func withoutDiscardProperties(props string) []byte {
-	return message.AppendWithout(nil, props, message.PropRealTopic, message.PropRealQueueID, message.PropTransactionCheckTimes, message.PropCheckImmunityTime)
 }
 
 // resume opens a new transaction for a discarded message.
@@ -128,15 +125,15 @@ func (s *Service) preparedAgain(id string) (rec message.Record, _ error) {
 		return rec, err
 	}
 	v := message.View(raw)
-	discarded, ok := statemark.DiscardedOf(v)
+	t, ok := discarded.Of(v)
 	if !ok || v.StoreHost() != host {
 		return rec, protocol.Errorf(protocol.SystemError, "message %s is not a discarded transaction of %s: use the offset message ID of a message in topic %s",
 			id, s.Log.Env.Name, message.DiscardedTransactionTopic)
 	}
 	rec = statemark.Transaction.Copy(v, message.FlagTransactionPrepared)
-	rec.Topic, rec.QueueID = discarded.Topic, int32(discarded.QueueID)
+	rec.Topic, rec.QueueID = t.Topic, int32(t.QueueID)
 	rec.ReconsumeTimes = 0
-	rec.StoreHost, rec.PreparedTransactionOffset, rec.Properties = s.Log.Addr, 0, string(withoutDiscardProperties(discarded.Properties))
+	rec.StoreHost, rec.PreparedTransactionOffset, rec.Properties = s.Log.Addr, 0, t.Properties
 	s.Log.Meta.Mark.Inherit(&rec, v)
 	_, err = s.Log.Meta.Topic(rec.Topic)
 	return rec, err

@@ -1,4 +1,4 @@
-package statemark
+package discarded
 
 import (
 	"strconv"
@@ -11,15 +11,15 @@ import (
 // a delay replaces REAL_TOPIC. It precedes the properties that retries add. It is part of the storage format.
 const propDiscardedFrom = "DISCARDED_FROM"
 
-// Discarded is the destination of a discarded transaction, and its properties without those of retries.
-type Discarded struct {
+// Transaction is the destination of a discarded transaction, and its properties without those of the discard and of retries.
+type Transaction struct {
 	Topic      string
 	QueueID    int
 	Properties string
 }
 
-// DiscardedOf reports whether v is a discarded transaction, or a retry or dead letter of one.
-func DiscardedOf(v message.View) (d Discarded, ok bool) {
+// Of reports whether v is a discarded transaction, or a retry or dead letter of one.
+func Of(v message.View) (d Transaction, ok bool) {
 	var queue string
 	d.Properties = string(v.Properties())
 	topic := string(v.Topic())
@@ -30,21 +30,27 @@ func DiscardedOf(v message.View) (d Discarded, ok bool) {
 		first, _ := message.Property(d.Properties, message.PropRetryTopic)
 		from, marked := message.Property(d.Properties, propDiscardedFrom)
 		if !marked || first != message.DiscardedTransactionTopic || !message.HoldsCopies(topic) {
-			return Discarded{}, false
+			return Transaction{}, false
 		}
 		queue, d.Topic, _ = strings.Cut(from, ":")
 		d.Properties, _, _ = strings.Cut(d.Properties, string(message.AppendProperty(nil, propDiscardedFrom, from)))
 	}
 	d.QueueID, _ = strconv.Atoi(queue) // the broker wrote it
+	d.Properties = string(WithoutProperties(d.Properties))
 	return d, true
 }
 
-// AppendDiscarded adds what DiscardedOf needs to the properties of a copy of v.
-func AppendDiscarded(props []byte, v message.View) []byte {
+// AppendDestination adds what Of needs to the properties of a copy of v.
+func AppendDestination(props []byte, v message.View) []byte {
 	if string(v.Topic()) != message.DiscardedTransactionTopic {
 		return props
 	}
-	d, _ := DiscardedOf(v)
+	d, _ := Of(v)
 	props = message.AppendWithout(nil, string(props), propDiscardedFrom) // a producer may have set it
 	return message.AppendProperty(props, propDiscardedFrom, strconv.Itoa(d.QueueID)+":"+d.Topic)
+}
+
+// WithoutProperties removes the properties that a discard replaces or ends.
+func WithoutProperties(props string) []byte {
+	return message.AppendWithout(nil, props, message.PropRealTopic, message.PropRealQueueID, message.PropTransactionCheckTimes, message.PropCheckImmunityTime)
 }
