@@ -22,7 +22,7 @@ var layers = [][]string{
 	{"internal/broker", "internal/namesrv", "internal/client"},
 	{"remoting", "internal/transport", "internal/listen", "internal/linkfault", "internal/node", "internal/access", "internal/faultinject", "internal/disk", "internal/rocketmq/apache", "internal/rocketmq/dropin"},
 	components,
-	{"message", "acl"},
+	{"message", "acl", "internal/rocketmq/discarded"},
 	basics,
 }
 
