@@ -8,7 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 
-// A discarded transaction enters its light queues after it is resumed, so their copies remain debt while it is kept.
+// A discarded transaction enters its light queues after it is resumed, so the room for their copies is set aside while it is kept.
 
 // transactionID is equal in all copies of a transaction.
 type transactionID struct {
@@ -62,21 +62,14 @@ func (c *counting) addDiscarded(needs []need) error {
 	if err != nil {
 		return err
 	}
-	open := make(map[transactionID]bool)
 	for _, w := range c.mu.waiting {
 		if w.resume != nil {
 			costs[w.resume.id] = w.resume
-		} else if w.transaction != nil {
-			open[*w.transaction] = true
 		}
 	}
-	for id, cost := range costs {
+	for _, cost := range costs {
 		c.fanOut = max(c.fanOut, cost.fanOut)
-		if open[id] {
-			c.resumed += cost.bytes
-		} else {
-			c.owed += cost.bytes
-		}
+		c.resumes += cost.bytes
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 	peak := slices.Max(growth)
 	ld := load{
 		debt: peak + s.owed, largest: s.largest, gain: s.withKeys(peak - slices.Max(growth[reach:])),
-		outcomes: s.outcomes, postponed: s.postponed, pinnedState: s.pinnedState, resumed: s.resumed, waiting: s.waiting,
+		outcomes: s.outcomes, postponed: s.postponed, pinnedState: s.pinnedState, resumes: s.resumes, waiting: s.waiting,
 	}
 	var newFiles int64
 	for i, file := range s.loads {

@@ -58,9 +58,9 @@ type load struct {
 	postponed int64
 	// pinnedState is the part of live that Config.Pins gives in bytes. It grows with deliveries that stay unfinished.
 	pinnedState int64
-	// resumed is the debt that discarded transactions have passed to their resumed copies. It returns
-	// if they are still kept after the commit, so only deliveries may use it.
-	resumed int64
+	// resumes is the debt that resuming the discarded transactions adds. It causes no deficit,
+	// because it includes those that are resumed but not yet consumed.
+	resumes int64
 	// consumed is the debt that an offset reset can add. Deleting the consumed records ends it.
 	consumed int64
 	waiting  bool // some of the live records have yet to enter their queues
@@ -105,7 +105,7 @@ func (l limit) reserved(ld load) int64 {
 	if !l.owes(ld) {
 		return ld.consumed
 	}
-	return ld.debt + ld.consumed + ld.resumed + l.shares(ld).total()
+	return ld.debt + ld.consumed + ld.resumes + l.shares(ld).total()
 }
 
 // needed returns the free space below which the store is full. The margin lets a measurement see
@@ -144,9 +144,12 @@ type floors struct {
 // room returns the free space less the debt after a full pass of the cleaner.
 func (l limit) room(ld load) int64 { return l.free - ld.debt + ld.gain }
 
+// missing returns how much room is lacking for resumes and for the shares from deliveries down. It is negative if there is more.
+func (l limit) missing(ld load) int64 { return l.shares(ld).belowOutcomes() + ld.resumes - l.room(ld) }
+
 // limitsPins reports whether the pinned state has used up the share of outcomes. A small state is not the cause of a deficit.
 func (l limit) limitsPins(ld load) bool {
-	return l.keeps && ld.pinnedState > l.unit()/2 && l.room(ld) < l.shares(ld).belowOutcomes()
+	return l.keeps && ld.pinnedState > l.unit()/2 && l.missing(ld) > 0
 }
 
 // floors returns the floors under a load, for at least its room. Admission leaves room for all shares,
@@ -156,10 +159,11 @@ func (l limit) floors(ld load, room int64) floors {
 	sh := l.shares(ld)
 	f := l.floorsInRoom(ld, sh, room)
 	f.room = room
-	f.outcome += ld.resumed
-	missing := sh.belowOutcomes() - l.room(ld)
+	beyondShares := max(room+min(ld.outcomes, sh.outcomes)-sh.total(), 0)
+	f.outcome += min(ld.resumes, beyondShares)
+	missing := l.missing(ld)
 	f.replacement, f.postponement = f.delivery, f.delivery
-	f.resumable = l.unit()/4 - missing - ld.resumed - max(sh.outcomes-ld.outcomes, 0)
+	f.resumable = l.unit()/4 - missing - max(sh.outcomes-ld.outcomes, 0)
 	if missing > l.unit()/4 {
 		f.replacement = unreachableFloor
 	}

@@ -53,8 +53,7 @@ type waitingRecord struct {
 	size, later int64
 	fanOut      int64
 	isOutcome   bool
-	resume      *resumeCost    // of the retry of a discarded transaction
-	transaction *transactionID // of an open one with light queues
+	resume      *resumeCost // of the retry of a discarded transaction
 }
 
 // pin is an item of Config.Pins.
@@ -338,18 +337,13 @@ func (c *counting) readWaiting(position int64) waitingRecord {
 	if err != nil {
 		return waitingRecord{}
 	}
-	w := waitingRecord{
+	return waitingRecord{
 		size:      int64(len(record)),
 		later:     c.cfg.waitingCost(record),
 		fanOut:    fanOutOf(record),
 		isOutcome: isOutcomeTopic(destinationOf(record)),
 		resume:    c.cfg.resumeCostOf(record),
 	}
-	_, isTransaction := message.PropertyBytes(record.Properties(), message.PropProducerGroup)
-	if isTransaction && len(lightQueuesOf(record)) > 0 {
-		w.transaction = new(transactionOf(record))
-	}
-	return w
 }
 
 // addUndispatched counts the records that are in no queue yet as live.
@@ -374,7 +368,7 @@ type survey struct {
 	outcomes    int64      // see load
 	pinnedState int64      // see load
 	postponed   int64      // see load
-	resumed     int64      // see load
+	resumes     int64      // see load
 	waiting     bool       // see load
 	fanOut      int64      // about the largest of a live record; see cost
 	keyDensity  float64    // bytes of key index per byte of log

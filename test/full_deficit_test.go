@@ -1,6 +1,9 @@
 package pocketmq_test
 
 import (
+	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -33,7 +37,7 @@ func newDeficitRig(t *testing.T) *deficitRig {
 	r := &deficitRig{t: t}
 	r.size.Store(12 << 20)
 	broker := pocketmq.BrokerConfig{
-		MinFreeBytes: 1 << 20, CommitLogFileSize: 64 << 10, Logger: r.log.logger(),
+		MinFreeBytes: 1 << 20, CommitLogFileSize: 64 << 10, TransactionMaxChecks: 1, Logger: r.log.logger(),
 		FreeBytes: func(dir string) (int64, error) { return max(r.size.Load()-diskUsage(dir), 0), nil },
 	}
 	r.c = run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: pair(0, broker)})
@@ -92,5 +96,48 @@ func TestATimerOfTheFirstFileLendsNoSpaceToOthersThatAreDue(t *testing.T) {
 
 		r.leave(largeBody / 2)
 		assert.Equal(t, 1, strings.Count(r.log.String(), uncleanableWarning))
+	})
+}
+
+// Until its handler returns, both the discarded transaction and the committed one name the light queues.
+func TestASlowResumerCausesNoDeficit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDeficitRig(t)
+		var resumed atomic.Bool
+		check := func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+			if resumed.Load() {
+				return pocketmq.TransactionCommit, nil
+			}
+			return pocketmq.TransactionUnknown, nil
+		}
+		producer(t, r.c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: check})
+		queues := []string{"%LMQ%a", "%LMQ%b", "%LMQ%c", "%LMQ%d"}
+		var handled atomic.Int64
+		failOnce := pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			if m.ReconsumeTimes == 0 {
+				return pocketmq.RetryIn(errTrial, 30*time.Second)
+			}
+			handled.Add(1)
+			return nil
+		})
+		for i, name := range slices.Repeat(queues, 2) {
+			consumer(t, r.c, pocketmq.ConsumerConfig{Group: fmt.Sprint("light", i), LightParent: "T", Subscriptions: all(name), Handler: failOnce})
+		}
+		prepareRaw(t, r.c, "T", strings.Repeat("x", largeBody), message.PropInnerMultiDispatch, strings.Join(queues, ","))
+		time.Sleep(3 * time.Minute)
+		const shares = 5 * largeBody
+		for range 2 { // the broker deletes the prepared record
+			r.leave(int64(len(queues))*largeBody + shares)
+		}
+
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic),
+			Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+				resumed.Store(true)
+				defer time.Sleep(3 * time.Minute)
+				return r.c.Admin().ResumeTransaction(ctx, m)
+			})})
+		time.Sleep(10 * time.Minute)
+		assert.NotContains(t, r.log.String(), uncleanableWarning)
+		assert.EqualValues(t, 2*len(queues), handled.Load())
 	})
 }
