@@ -124,6 +124,7 @@ func (rt *retention) needs(queues []*consumequeue.Queue, rules map[QueueID]Rule,
 
 // surveyForSpace counts what a deletion for space must keep.
 func (rt *retention) surveyForSpace() (*survey, error) {
+	pins := rt.cfg.pins() // first, or a message that enters its queue meanwhile would be in neither list
 	var needs []need
 	rules := rt.rules()
 	if len(rules) > 0 {
@@ -132,5 +133,5 @@ func (rt *retention) surveyForSpace() (*survey, error) {
 			return nil, err
 		}
 	}
-	return rt.surveyor.count(needs, rt.cfg.pins(), rules, DeletedForSpace)
+	return rt.surveyor.count(needs, pins, rules, DeletedForSpace)
 }

@@ -160,10 +160,10 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 				free += l.mu.overlap
 			}
 			floor = fitFloor(k.bytes)
-		case k.resumes && unseen.bytes+unseen.later+k.bytes+k.later > state.floors[i].resumable:
+		case k.resumes && unseen.bytes+l.floorGrowth(lim, unseen, ForMessage)+k.bytes+k.later > state.floors[i].resumable:
 			floor = unreachableFloor
 		default:
-			floor = max(state.floors[i].of(p, k)+unseen.later+k.later+k.bytes, l.stepFloor(lim, free, k))
+			floor = max(state.floors[i].of(p, k)+l.floorGrowth(lim, unseen, p)+k.later+k.bytes, l.stepFloor(lim, free, k))
 			free += l.mu.step.borrowed
 		}
 		if free >= floor {
@@ -217,6 +217,18 @@ func fitFloor(bytes int64) int64 { return bytes + min(3*bytes, 2*fileOverhead) }
 // messageFloor returns the free space that a new message needs: its whole cost, and the shares
 // that result from it. The message that crosses the minimum lets a measurement see that.
 func (l *ledger) messageFloor(lim limit, unseen admitted, k cost) int64 {
+	return k.bytes + max(lim.reserved(l.loadWith(lim, unseen, k)), lim.min-lim.min/4)
+}
+
+// floorGrowth returns by how much the unseen appends raise the floor of a purpose.
+// They add their later cost, and a large one enlarges the shares.
+func (l *ledger) floorGrowth(lim limit, unseen admitted, p Purpose) int64 {
+	measured, now := l.mu.state.load, l.loadWith(lim, unseen, cost{})
+	return now.debt - measured.debt + lim.shares(now).below(p) - lim.shares(measured).below(p)
+}
+
+// loadWith returns the measured load after the unseen appends and one more.
+func (l *ledger) loadWith(lim limit, unseen admitted, k cost) load {
 	ld := l.mu.state.load
 	unseen.add(admitted{cost: k, largestBatch: k.keptBytes()})
 	if unseen.largest > 0 {
@@ -226,7 +238,7 @@ func (l *ledger) messageFloor(lim limit, unseen admitted, k cost) int64 {
 		ld.debt += unseen.later + l.mu.state.uncountedDebt
 		ld.largest = max(ld.largest, unseen.largest)
 	}
-	return k.bytes + max(lim.reserved(ld), lim.min-lim.min/4)
+	return ld
 }
 
 // mayUseLastBytes reports whether an append may take the cleaner's share of a disk, because it frees the oldest files itself.

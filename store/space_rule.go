@@ -91,6 +91,19 @@ func (s shares) belowDeliveries() int64 { return s.cleaning + s.receipts }
 func (s shares) belowOutcomes() int64   { return s.belowDeliveries() + s.deliveries }
 func (s shares) total() int64           { return s.belowOutcomes() + s.outcomes }
 
+// below returns the shares that an append must leave.
+func (s shares) below(p Purpose) int64 {
+	switch p {
+	case ForMessage:
+		return s.total()
+	case ForOutcome:
+		return s.belowOutcomes()
+	case ForReplacement, ForDelivery:
+		return s.belowDeliveries()
+	}
+	return s.cleaning
+}
+
 func (l limit) shares(ld load) shares {
 	unit := l.unit()
 	perCopy := unit + max(unit/2, ld.largest+min(copySlack, unit*3/2))

@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -139,5 +141,22 @@ func TestASlowResumerCausesNoDeficit(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		assert.NotContains(t, r.log.String(), uncleanableWarning)
 		assert.EqualValues(t, 2*len(queues), handled.Load())
+	})
+}
+
+func TestOutcomesThatPrecedeTheMeasurementOfTheirMessageLeaveItsShares(t *testing.T) {
+	t.Parallel()
+	const slowlyMeasured = 3 // a seed; see measurementTime
+	mix := fullMix{
+		Limit: smallLimit, OnDisk: true, Readers: slices.Repeat([]readerKind{pullReader}, 4), Routes: []messageRoute{plainRoute},
+		RetryIn: 30 * time.Second, MaxReconsume: 1 << 20,
+	}
+	testenv.Histories(t, testenv.Seeds(slowlyMeasured, 1), func(t *testing.T, rec *testenv.Run) {
+		h := newFullHistory(t, rec, func(*rand.Rand) fullMix { return mix })
+		h.setFailure(retryInFailure)
+		require.True(t, h.send(fullMessage{size: 800 << 10, route: plainRoute, timing: atOnce}, 1))
+		h.sleep(time.Minute)
+		h.drain()
+		h.refill()
 	})
 }

@@ -156,7 +156,10 @@ func (h *fullHistory) start() {
 		broker.MaxBytes = 0
 		broker.MinFreeBytes = size / 6 // the default on a real disk of this size
 		broker.CommitLogFileSize = size / 64
-		broker.FreeBytes = func(dir string) (int64, error) { return max(size-h.taken.Load()-diskUsage(dir), 0), nil }
+		broker.FreeBytes = func(dir string) (int64, error) {
+			defer time.Sleep(h.measurementTime())
+			return max(size-h.taken.Load()-diskUsage(dir), 0), nil
+		}
 	}
 	if h.mix.Discards {
 		broker.TransactionMaxChecks = 2
@@ -178,6 +181,14 @@ func (h *fullHistory) start() {
 	h.p = producer(h.t, c, pocketmq.ProducerConfig{
 		Retries: pocketmq.NoRetries, CompressOver: -1, CheckTransaction: h.checkTransaction,
 	})
+}
+
+// measurementTime lets appends overtake the measurements of a disk, for every third seed.
+func (h *fullHistory) measurementTime() time.Duration {
+	if h.rec.Seed%3 == 0 {
+		return 20 * time.Millisecond
+	}
+	return 0
 }
 
 func (h *fullHistory) onEvent(e pocketmq.Event) {
