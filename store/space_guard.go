@@ -36,6 +36,9 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	near := slices.ContainsFunc(state.limits, func(l limit) bool { return !l.isFar(worst, d) })
 	if !near {
 		state.uncountedDebt = worst.debt
+		if g.cfg.keeps() {
+			state.uncountedLargest = worst.largest
+		}
 	}
 	g.near.Store(near)
 	var s *survey

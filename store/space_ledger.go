@@ -22,6 +22,7 @@ type ledger struct {
 		overlap int64      // bytes of unseen that were admitted during the measurement, which may include them
 		step    cleaningStep
 		fanOut  int64 // the largest of any cost or survey
+		largest int64 // of the kept records that the last survey has counted, or that followed it
 		refusal refusal
 	}
 }
@@ -36,6 +37,8 @@ type spaceState struct {
 	plan   cleaningPlan
 	// uncountedDebt is the most that load lacks because no survey was needed.
 	uncountedDebt int64
+	// uncountedLargest is likewise the most that load.largest would be, with Config.keeps.
+	uncountedLargest int64
 }
 
 // isUncleanable reports whether a disk lacks the space to move the records that are still to be delivered.
@@ -108,6 +111,7 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	last := &l.mu.unseen[len(l.mu.unseen)-1]
 	last.add(admitted{cost: k, largestBatch: k.keptBytes(), end: end})
 	l.mu.fanOut = max(l.mu.fanOut, k.fanOut)
+	l.mu.largest = max(l.mu.largest, k.largest)
 	if p == ForCleaning {
 		l.mu.step.wrote(k.bytes)
 	}
@@ -232,6 +236,8 @@ func (l *ledger) loadWith(lim limit, unseen admitted, k cost) load {
 	ld := l.mu.state.load
 	unseen.add(admitted{cost: k, largestBatch: k.keptBytes()})
 	if unseen.largest > 0 {
+		uncounted := min(l.mu.state.uncountedLargest, l.mu.largest)
+		unseen.add(admitted{cost: cost{largest: uncounted}, largestBatch: uncounted})
 		ld.step = max(ld.step, l.cfg.stepBytes(ld.live+unseen.bytes-k.bytes, unseen.largestBatch))
 		ld.live += unseen.bytes
 		ld.waiting = ld.waiting || !lim.keeps // it keeps no other records
@@ -290,7 +296,11 @@ func (l *ledger) publish(state *spaceState, written, dispatched int64) {
 	if len(l.mu.unseen) == 0 {
 		l.mu.unseen = append(l.mu.unseen, admitted{})
 	}
-	l.mu.overlap = l.unseenLocked().bytes
+	unseen := l.unseenLocked()
+	l.mu.overlap = unseen.bytes
+	if state.uncountedLargest == 0 {
+		l.mu.largest = max(state.load.largest, unseen.largest)
+	}
 }
 
 // state returns the last measurement. It has no limits before the first.

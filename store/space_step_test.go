@@ -312,3 +312,19 @@ func TestAppendsDuringAMeasurementRefuseNoDeletion(t *testing.T) {
 		assert.NoError(t, d.try("c", 1, AppendOptions{Purpose: ForCleaning}))
 	})
 }
+
+func TestABurstLeavesTheSharesOfARecordThatNoSurveyHasCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const large = 1200 // KiB
+		d := newLogDisk(t)
+		d.put("a", 1, large)
+		d.leave(8000)
+		require.False(t, d.guard.near.Load())
+		measured := make(chan struct{})
+		defer close(measured)
+		d.probing.Store(&measured)
+		for d.try("b", 16, AppendOptions{}) == nil {
+		}
+		assert.Greater(t, d.size.Load()-d.log.Size(), int64(3*large<<10), "for a step, a delivery and an outcome")
+	})
+}
