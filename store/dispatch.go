@@ -25,6 +25,8 @@ type dispatcher struct {
 	checkpointWanted func() bool                                                    // hook: checkpointer.wanted
 
 	dispatched atomic.Int64 // records up to this position are in their queues
+	// dispatching is the position that dispatchUpTo is putting into its queues, or 0. A reader may already have its record.
+	dispatching atomic.Int64
 	// No checkpoint is written for a position before any of these three. 0 means none.
 	dropped     atomic.Int64 // position of the last topic deletion, or a later one
 	compactedAt atomic.Int64 // position of the last change to any queue's survivors

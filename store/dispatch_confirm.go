@@ -51,6 +51,7 @@ func (d *dispatcher) dispatchUpTo(position int64) error {
 	if d.mu.ended {
 		return ErrClosed
 	}
+	defer d.dispatching.Store(0)
 	position = min(position, d.log.Written())
 	for d.dispatched.Load() < position {
 		b, err := d.log.ReadFrom(d.dispatched.Load()+1, confirmBytes)
@@ -62,6 +63,7 @@ func (d *dispatcher) dispatchUpTo(position int64) error {
 			if at > position {
 				break
 			}
+			d.dispatching.Store(at)
 			r, err := slotOf(d.log.Dir, at, rec)
 			if err == nil {
 				err = d.confirmRecord(r, at, rec)
@@ -76,6 +78,12 @@ func (d *dispatcher) dispatchUpTo(position int64) error {
 		d.signals.wakeFlusher() // it schedules the checkpoint
 	}
 	return nil
+}
+
+// readable returns the last position that may be in a queue.
+func (d *dispatcher) readable() int64 {
+	current := d.dispatching.Load() // first: it is reset after dispatched has advanced
+	return max(current, d.dispatched.Load())
 }
 
 // stop waits for a dispatch in progress and refuses later ones.

@@ -69,7 +69,7 @@ func (rd *reader) messageEntry(position int64) ([]byte, error) {
 	if rd.health.closed.Load() {
 		return nil, ErrClosed
 	}
-	if rd.cfg.defersDispatch() && position > rd.dispatcher.dispatched.Load() {
+	if rd.cfg.defersDispatch() && position > rd.dispatcher.readable() {
 		return nil, rd.recordError(position, ErrNoRecord)
 	}
 	rec, err := rd.log.Record(position)

@@ -173,3 +173,19 @@ func TestCorruptionFoundByAReadIsReportedOnce(t *testing.T) {
 	require.NoError(t, s.Err(), "it can be written")
 	require.NoError(t, s.Close())
 }
+
+func TestAnAnnouncedRecordIsFoundByItsPosition(t *testing.T) {
+	t.Parallel()
+	var s *Store
+	lookup := assert.AnError
+	cfg := testConfig(t)
+	cfg.Confirming = true
+	cfg.Arrived = func(string, int, int64, int64) { _, lookup = s.Record(1) }
+	s = mustOpen(t, cfg)
+	defer mustClose(t, s)
+	putMany(t, s, "a", 0, 2)
+	require.NoError(t, s.SetConfirmed(1))
+	assert.NoError(t, lookup)
+	_, err := s.Record(2)
+	assert.ErrorIs(t, err, ErrNoRecord)
+}
