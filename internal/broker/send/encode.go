@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/originprops"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -292,6 +293,9 @@ func (h *Handlers) storedProperties(topic, props string, opts *options) string {
 	props = terminated(props)
 	if opts.hasOrigin {
 		props = withoutOrigin(props)
+	}
+	if message.IsRetryTopic(topic) { // a consumer's copy lacks properties that a resumed transaction needs
+		props = string(discarded.WithoutDestination(props))
 	}
 	if opts.lite {
 		others := message.AppendWithout(nil, props, message.PropInnerMultiDispatch)

@@ -85,10 +85,14 @@ func (re *redelivery) releaseDue(now time.Time) (wait time.Duration, any bool) {
 // isRefusedResume reports whether the handler of a discarded transaction has failed for lack of space. A full broker
 // resumes it once the earlier ones are consumed, and a send-back would take the space that their consumers need.
 func isRefusedResume(record message.View, failure error) bool {
+	return isDiscarded(record) && lacksSpace(failure)
+}
+
+// isDiscarded reports whether a record is a discarded transaction, or a retry of one.
+func isDiscarded(record message.View) bool {
 	const discarded = message.DiscardedTransactionTopic
 	firstTopic, _ := message.PropertyBytes(record.Properties(), message.PropRetryTopic)
-	isDiscarded := string(record.Topic()) == discarded || string(firstTopic) == discarded
-	return isDiscarded && lacksSpace(failure)
+	return string(record.Topic()) == discarded || string(firstTopic) == discarded
 }
 
 // keepLocked schedules a local retry instead of a send-back. The caller must signal sooner after unlocking.

@@ -219,6 +219,10 @@ func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, v 
 	if first == nil || ctx.Err() != nil {
 		return first
 	}
+	isTemporary := client.Classify(first).Causes != 0
+	if isTemporary && isDiscarded(t.data) { // only its broker's copy can be resumed
+		return fmt.Errorf("send-back: %w", first)
+	}
 	second := re.sendToRetry(ctx, q.BrokerName, first, re.fallbackFor(t, v, cause))
 	if second == nil {
 		re.log.Warn("send-back failed, sent the message to the retry topic instead", "queue", q, "offset", t.offset, "error", first)

@@ -46,11 +46,16 @@ func AppendDestination(props []byte, v message.View) []byte {
 		return props
 	}
 	d, _ := Of(v)
-	props = message.AppendWithout(nil, string(props), propDiscardedFrom) // a producer may have set it
+	props = WithoutDestination(string(props)) // a producer may have set it
 	return message.AppendProperty(props, propDiscardedFrom, strconv.Itoa(d.QueueID)+":"+d.Topic)
 }
 
 // WithoutProperties removes the properties that a discard replaces or ends.
 func WithoutProperties(props string) []byte {
 	return message.AppendWithout(nil, props, message.PropRealTopic, message.PropRealQueueID, message.PropTransactionCheckTimes, message.PropCheckImmunityTime)
+}
+
+// WithoutDestination undoes AppendDestination.
+func WithoutDestination(props string) []byte {
+	return message.AppendWithout(nil, props, propDiscardedFrom)
 }
