@@ -99,6 +99,7 @@ type diskProbe struct {
 	first, dispatched, written int64
 	logged                     int64
 	checkpoints                int64 // signals.checkpoints then
+	unwrittenKeys              int64 // bytes of the key index that were only in memory
 
 	done chan struct{} // closed when the other fields are set
 	free int64
@@ -155,6 +156,7 @@ func (g *diskGuard) beginMeasurement() *diskProbe {
 	g.measuredAt.Store(nowMillis())
 	probe := &diskProbe{begun: time.Now(), first: g.log.First(), dispatched: g.dispatched(), written: g.log.Written()}
 	probe.checkpoints = g.signals.checkpoints.Load()
+	probe.unwrittenKeys = g.index.Size().Unwritten
 	g.ledger.beginMeasurement(g.nextPosition())
 	probe.awaited = g.awaited.Swap(nil)
 	if files := g.log.Files(); len(files) > 0 {
@@ -162,6 +164,11 @@ func (g *diskGuard) beginMeasurement() *diskProbe {
 		probe.logged = last.Header.Bytes + last.Bytes()
 	}
 	return probe
+}
+
+// indexedSince returns the bytes of the key index that neither a probe nor the debt may include, because they were written in between.
+func (g *diskGuard) indexedSince(probe *diskProbe) int64 {
+	return max(probe.unwrittenKeys-g.index.Size().Unwritten, 0)
 }
 
 // measureFirst measures the free space during Open.
@@ -209,6 +216,7 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 		free = min(free, math.MaxInt64/4) // so that sums cannot overflow
 		g.diskFree.Store(max(free, 1))
 		g.noteCapacity(free + probe.logged)
+		free = max(free-g.indexedSince(probe), 0)
 		state.limits = append(state.limits, g.cfg.diskLimit(free))
 		state.usable = g.usableBytes(free)
 	}

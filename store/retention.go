@@ -152,7 +152,7 @@ func (rt *retention) run(ticked bool) {
 	if rt.cfg.CarryDue != nil && (rt.blocked.Load() != nil || appliesRules || plan.readsKeys) {
 		rt.cfg.CarryDue()
 	}
-	if idle || plan.rolls {
+	if idle || plan.rolls == files[len(files)-1].Base {
 		_ = rt.guard.withReserve(func() error {
 			rt.flusher.repairInReserve(rt.signals.janitorStop)
 			rt.appender.rollIdle()

@@ -40,9 +40,8 @@ type cost struct {
 	later   int64 // in addition, while it is kept
 	largest int64 // of its records; 0 if they are not kept
 	fanOut  int64 // the most times its size that one of them adds later; see fanOutOf
-	// copiedKeys is the index entries of copies that bytes lacks. They count once the batch is
-	// admitted, because a share is only certain to hold its records.
-	copiedKeys int64
+	// keys is the index entries beyond those in indexedBytes. They are written after the batch is dispatched.
+	keys int64
 	// resumes marks a resumed transaction. Its original stays until a consumer has finished it.
 	resumes bool
 }
@@ -57,12 +56,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		if !r.silent {
 			k.bytes += indexedBytes
 		}
-		furtherKeys := int64(max(r.keys-2, 0)) * storedKeyBytes
-		if p == ForMessage {
-			k.bytes += furtherKeys
-		} else {
-			k.copiedKeys += furtherKeys
-		}
+		k.keys += int64(max(r.keys-2, 0)) * storedKeyBytes
 		k.fanOut = max(k.fanOut, int64(r.light))
 		record := message.View(b.buf[r.at : r.at+r.size])
 		waits := r.state && r.silent || b.topic == message.ScheduleTopic

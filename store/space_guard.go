@@ -51,7 +51,8 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	}
 	hasDeleted := g.log.First() != probe.first
 	hasCheckpointed := g.signals.checkpoints.Load() != probe.checkpoints // the disk held two checkpoints for a moment
-	isSettled := !hasDeleted && !hasCheckpointed && g.nextPosition()-1 <= probe.dispatched
+	hasChangedFiles := hasDeleted || hasCheckpointed || g.indexedSince(probe) > 0
+	isSettled := !hasChangedFiles && g.nextPosition()-1 <= probe.dispatched
 	if s != nil {
 		d = g.ledger.demands(s.fanOut)
 		if earlier == earlierCountable {
@@ -92,7 +93,7 @@ func (l limit) isFar(worst load, d demands) bool {
 	return l.free >= max(l.wanted+worst.debt, l.needed(worst)+d.refused+l.min/4)
 }
 
-// floorsOf returns the floors of each limit. A measurement is settled if no append, deletion or checkpoint
+// floorsOf returns the floors of each limit. A measurement is settled if no append or change of a file
 // has overlapped it, and all keys are read. Any other may count a record and its replacement as live, or
 // miss freed space. It must not lower the room, because a false deficit would give the cleaner's
 // share away. In a true one, the higher floors refuse appends, and so a settled measurement follows.
@@ -138,8 +139,10 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	}
 	plan.readsKeys = plan.least > 0 && s.compacted
 	plan.files = plan.stretch(s, reach)
-	if plan.files == 0 && plan.least > 0 && g.cfg.keeps() && s.files[len(s.files)-1].Base <= g.log.Written() {
-		plan.rolls = s.stretchToGain(plan.least, reach) > 0
+	lacksFiles := plan.files == 0 && plan.least > 0 && g.cfg.keeps()
+	last := s.files[len(s.files)-1]
+	if lacksFiles && last.Base <= g.log.Written() && s.stretchToGain(plan.least, reach) > 0 {
+		plan.rolls = last.Base
 	}
 	state.plan = plan
 }

@@ -56,7 +56,7 @@ type cleaningPlan struct {
 	files     int   // worth cleaning, from the start of the log; 0 = none
 	least     int64 // the least gain that is worth copying the whole log; 0 while no append waits
 	budget    int64 // of one step
-	rolls     bool  // only the last file is worth it
+	rolls     int64 // the first position of the last file if only that is worth it, or 0
 	readsKeys bool  // appends wait, and compacted queues may have more garbage than is known
 }
 
@@ -104,10 +104,14 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	if l.mu.state == nil {
 		return nil
 	}
-	if err := l.checkLocked(k, p, opt.Serves); err != nil {
+	checked := k // a share is only certain to hold the records, without their keys
+	k.bytes += k.keys
+	if p == ForMessage {
+		checked = k
+	}
+	if err := l.checkLocked(checked, p, opt.Serves); err != nil {
 		return err
 	}
-	k.bytes += k.copiedKeys
 	last := &l.mu.unseen[len(l.mu.unseen)-1]
 	last.add(admitted{cost: k, largestBatch: k.keptBytes(), end: end})
 	l.mu.fanOut = max(l.mu.fanOut, k.fanOut)
@@ -127,6 +131,7 @@ func (k cost) keptBytes() int64 {
 
 func (a *admitted) add(other admitted) {
 	a.bytes += other.bytes
+	a.keys += other.keys
 	a.later += other.later
 	a.largest = max(a.largest, other.largest)
 	a.largestBatch = max(a.largestBatch, other.largestBatch)
@@ -281,8 +286,8 @@ func (l *ledger) beginMeasurement(next int64) {
 	}
 }
 
-// publish replaces the state by one that has seen the bytes of the written records, and the later
-// cost of the dispatched ones.
+// publish replaces the state by one that has seen the bytes of the written records, and the keys
+// and later cost of the dispatched ones.
 func (l *ledger) publish(state *spaceState, written, dispatched int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -290,7 +295,7 @@ func (l *ledger) publish(state *spaceState, written, dispatched int64) {
 	l.mu.unseen = slices.DeleteFunc(l.mu.unseen, func(a admitted) bool { return a.end <= dispatched })
 	for i, a := range l.mu.unseen {
 		if a.end <= written {
-			l.mu.unseen[i].bytes = 0
+			l.mu.unseen[i].bytes = a.keys
 		}
 	}
 	if len(l.mu.unseen) == 0 {

@@ -1,0 +1,88 @@
+package store
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// measureAround runs act during a measurement, after the disk was measured. The next measurement lasts until the test ends.
+func (d *logDisk) measureAround(act func()) {
+	first, second := make(chan struct{}), make(chan struct{})
+	d.t.Cleanup(func() { close(second) })
+	defer synctest.Wait()
+	defer close(first)
+	synctest.Wait()
+	d.probing.Store(&first)
+	d.runJanitor()
+	act()
+	d.probing.Store(&second)
+}
+
+func (d *logDisk) runJanitor() {
+	d.DeleteExpired()
+	synctest.Wait()
+}
+
+// putKeys appends records whose keys take far more space in the index than in the log. It returns that space.
+func (d *logDisk) putKeys() (indexBytes int64) {
+	const records, keys = 5, 10_000
+	r := record("garbage", 0, "x", "")
+	r.Properties = string(message.AppendProperty(nil, message.PropKeys, strings.Repeat("k ", keys)))
+	b := d.NewBatch()
+	for range records {
+		require.NoError(d.t, b.Add(r))
+	}
+	_, err := d.Append(d.t.Context(), b, AppendOptions{})
+	require.NoError(d.t, err)
+	return records * keys * keyBytes
+}
+
+func TestTheKeysOfARecordCountUntilItIsDispatched(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLogDisk(t, func(c *Config) { c.Confirming = true })
+		d.leave(4000)
+		before := d.guard.ledger.room()
+		indexBytes := d.putKeys()
+		d.measureAround(func() {})
+		assert.Less(t, d.guard.ledger.room(), before-indexBytes)
+	})
+}
+
+func TestKeysCountIfTheyAreWrittenDuringAMeasurement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLogDisk(t)
+		d.leave(5200)
+		before := d.guard.ledger.room()
+		indexBytes := d.putKeys()
+		d.measureAround(func() {
+			require.Greater(t, d.index.Size().Unwritten, indexBytes)
+			require.NoError(t, d.Sync(t.Context()))
+			d.runJanitor()
+			require.Less(t, d.index.Size().Unwritten, indexBytes/4)
+		})
+		assert.Less(t, d.guard.ledger.room(), before-indexBytes)
+	})
+}
+
+// Above RetentionBytes each attempt would wake the janitor, which would spin until the next measurement.
+func TestAMeasurementStartsAtMostOneFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLogDisk(t)
+		d.put("a", 1, 1)
+		d.put("garbage", 1, 400)
+		require.NoError(t, d.Sync(t.Context()))
+		d.size.Store(d.log.Size() + 900<<10)
+		d.measureAround(func() {})
+		require.Len(t, d.log.Files(), 2, "the first file can be cleaned now")
+
+		require.NoError(t, d.try("garbage", 1, AppendOptions{Purpose: ForReceipt}))
+		d.runJanitor()
+		assert.Len(t, d.log.Files(), 2)
+	})
+}
