@@ -116,17 +116,26 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 func (s *Service) checkGroup(ctx context.Context, q *protocol.SyncLiteRequest, settings lite.Group) error {
 	switch {
 	case settings.Parent == "" && s.readsQueues(q.Group): // a binding would shut out its gRPC consumers
-		return protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s",
-			q.Group, lite.AttrParent)
+		return protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics, or a reset has given it offsets in one: "+
+			"use another group, or first bind it to topic %s (GroupUpdate.Lite, attribute %s)%s", q.Group, q.Topic, lite.AttrParent, wildcardAdvice(q))
 	case settings.Parent == "":
 		return s.checkBinding(ctx, q.Group, q.Topic)
 	case settings.Parent != q.Topic:
 		return errOtherParent(q.Group, settings.Parent, q.Topic)
 	case q.Wildcard && !settings.Wildcard:
 		return protocol.Errorf(protocol.InvalidParameter, "the clients of group %s subscribe to single lite topics: "+
-			"use another group, or set its attribute lite.sub.wildcard", q.Group)
+			"use another group, or set %s", q.Group, wildcardSetting)
 	}
 	return nil
+}
+
+const wildcardSetting = "LiteGroup.Wildcard (attribute lite.sub.wildcard)"
+
+func wildcardAdvice(q *protocol.SyncLiteRequest) string {
+	if !q.Wildcard {
+		return ""
+	}
+	return " and set " + wildcardSetting
 }
 
 func (s *Service) readsQueues(group string) bool {

@@ -41,6 +41,10 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 	if parent == "" || s.IsBound(group, parent) {
 		return nil
 	}
+	if s.HasBacklogOnlyInParent(group, parent) {
+		return protocol.Errorf(protocol.InvalidParameter, "group %s has a backlog in topic %s that the lite topics no longer hold, so no lite consumer "+
+			"would get it: first consume it without LiteTopics, or skip it (Admin.SkipBacklog)", group, parent)
+	}
 	refuses, found := s.Meta.Durable() && s.skipsUnnamed(parent, group), false
 	// Pending messages first, because they move to the queues. Reading those of all topics is slow.
 	if s.Meta.KeepsUnconsumed() {
