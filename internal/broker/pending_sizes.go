@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"bytes"
-
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -53,11 +51,8 @@ func (b *Broker) extrapolate(kind retain.Pending, positions []int64, total int64
 		if string(topic) == message.ScheduleTopic {
 			topic, _ = message.PropertyBytes(v.Properties(), message.PropRealTopic)
 		}
-		kind.Topic, kind.Bytes = string(topic), int64(len(record))
-		names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
-		if len(names) > 0 && !message.HoldsCopies(kind.Topic) { // each light queue reserves a copy
-			kind.Bytes *= 2 + int64(bytes.Count(names, []byte{','}))
-		}
+		kind.Topic = string(topic)
+		kind.Bytes = retain.PendingBytes(v, kind.Topic)
 		list = append(list, kind)
 		budget -= len(record)
 		if budget <= 0 {

@@ -3,6 +3,7 @@ package retain
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -15,8 +16,6 @@ import (
 const (
 	// NameBytes is about what a light queue or lite topic takes in the checkpoints and offsets.
 	NameBytes = 400
-	// The size of a backlog is estimated from this many runs of messages.
-	sampleRuns, sampleRun = 4, 8
 	// maxCountedBytes ends the count of the values that await their compaction.
 	maxCountedBytes = 1 << 30
 	// whyFullRest is the multiple of its duration for which a result of WhyFull lasts at least.
@@ -39,13 +38,13 @@ type reason struct {
 // holder is something that takes space, and what frees it.
 type holder struct {
 	what, remedy string
-	bytes        int64 // an estimate
+	bytes        int64 // an estimate of its part of the limit: what is written, and what is reserved for copies
 }
 
 const deadLetterRemedy = "resend or delete them (Admin.ResendAndDeleteDeadLetters, Admin.DeleteDeadLetters)"
 
 func (h holder) String() string {
-	return fmt.Sprintf("; %s: %s to free at most about %d KiB", h.what, h.remedy, max(h.bytes>>10, 1))
+	return fmt.Sprintf("; %s: %s to free at most about %d KiB of used and reserved space", h.what, h.remedy, max(h.bytes>>10, 1))
 }
 
 func compareHolders(a, b holder) int {
@@ -64,7 +63,9 @@ func (p *Policy) WhyFull() string {
 	}
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
-	if all := slices.Concat(p.backlogHolders(), p.pendingHolders(), p.queueHolders()); len(all) > 0 {
+	readers := p.keepingReaders()
+	all := slices.Concat(p.backlogHolders(readers), p.lightHolders(readers), p.pendingHolders(), p.queueHolders(readers))
+	if len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
 		if p.isMostlyGarbage(all) {
@@ -91,26 +92,39 @@ func (p *Policy) isMostlyGarbage(all []holder) bool {
 	return p.Meta.KeepsUnconsumed() && st.BytesBetween(at.Min, at.Written) > max(2*held, minLogBytes)
 }
 
-// backlogHolders returns what KeepUnconsumed spares, by group and topic.
-func (p *Policy) backlogHolders() (list []holder) {
+// keepingReaders returns the readers with a backlog that KeepUnconsumed spares.
+func (p *Policy) keepingReaders() (list []reader) {
 	if !p.Meta.KeepsUnconsumed() {
 		return nil
 	}
+	for r := range p.readers() {
+		if !r.expired && r.lag > 0 {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// backlogHolders returns the backlogs by group and topic. A topic includes its lite topics.
+func (p *Policy) backlogHolders(readers []reader) (list []holder) {
 	type part struct {
 		group, topic string
 		isOverAge    bool
 	}
 	messages, bytes := make(map[part]int64), make(map[part]int64)
 	add := func(r reader, n int64, isOverAge bool) {
-		if n > 0 {
-			key := part{r.group, lite.Topic(r.queue.Topic).Owner(), isOverAge}
+		if n <= 0 {
+			return
+		}
+		key := part{r.group, lite.Topic(r.queue.Topic).Owner(), isOverAge}
+		bytes[key] += p.backlogBytes(r, n)
+		if !r.repeated {
 			messages[key] += n
-			bytes[key] += n * p.meanSize(r.queue, r.next)
 		}
 	}
-	for r := range p.readers() {
-		if !r.expired && !r.repeated {
-			add(r, r.lag-r.overAge, false)
+	for _, r := range readers {
+		if !isPlainLightQueue(r.queue.Topic) {
+			add(r, r.lag-r.overAge-p.keptForLightQueues(r), false)
 			add(r, r.overAge, true)
 		}
 	}
@@ -120,11 +134,53 @@ func (p *Policy) backlogHolders() (list []holder) {
 	return list
 }
 
-func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
-	keeps := fmt.Sprintf("BrokerConfig.KeepUnconsumed keeps %d", b.Messages)
-	if p.Meta.Mark.Any() {
-		keeps = fmt.Sprintf("the durable broker keeps %d", b.Messages)
+// lightHolders returns the backlogs of all light queues as one holder, because they share their messages.
+func (p *Policy) lightHolders(readers []reader) []holder {
+	var messages, bytes int64
+	longest := make(map[string]reader) // by light queue, whose readers share the copies
+	for _, r := range readers {
+		if isPlainLightQueue(r.queue.Topic) && r.lag > longest[r.queue.Topic].lag {
+			longest[r.queue.Topic] = r
+		}
+		if n := p.keptForLightQueues(r); n > 0 {
+			bytes += p.backlogBytes(r, n)
+		}
 	}
+	if len(longest) == 0 {
+		return nil
+	}
+	var example reader
+	var most int64
+	for _, name := range slices.Sorted(maps.Keys(longest)) {
+		r := longest[name]
+		size := p.backlogBytes(r, r.lag)
+		messages += r.lag
+		bytes += size
+		if size > most {
+			example, most = r, size
+		}
+	}
+	what := fmt.Sprintf("%s messages in %d light queues, such as %s", p.keeps(messages), len(longest), example.queue.Topic)
+	if v, ok := p.firstKept(example); ok {
+		what += " of topic " + string(v.Topic())
+	}
+	if example.group == "" {
+		what += ", which has no subscription"
+	} else {
+		what += " for consumer group " + example.group
+	}
+	return []holder{{what, "consume them, or delete those light queues (Admin.DeleteTopic)", bytes}}
+}
+
+// keeps returns the start of the text for a backlog.
+func (p *Policy) keeps(messages int64) string {
+	if p.Meta.Mark.Any() {
+		return fmt.Sprintf("the durable broker keeps %d", messages)
+	}
+	return fmt.Sprintf("BrokerConfig.KeepUnconsumed keeps %d", messages)
+}
+
+func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
 	what := fmt.Sprintf("messages of topic %s for consumer group %s", b.Topic, b.Group)
 	remedy := "consume or skip them (Admin.SkipBacklog)"
 	switch {
@@ -144,22 +200,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
 		what = "dead letters of consumer group " + b.Group
 		remedy = deadLetterRemedy
 	}
-	return holder{keeps + " " + what, remedy, bytes}
-}
-
-// meanSize estimates the bytes of a queue's records from an offset on.
-func (p *Policy) meanSize(q store.QueueID, from int64) int64 {
-	st := p.Storage.Store()
-	from, end := max(from, st.MinOffset(q.Topic, q.ID)), st.MaxOffset(q.Topic, q.ID)
-	var bytes, count int64
-	for step := max((end-from)/sampleRuns, sampleRun); from < end; from += step {
-		units, _ := st.Units(q.Topic, q.ID, from, sampleRun) // the other runs suffice
-		for _, u := range units {
-			bytes += int64(u.Size)
-			count++
-		}
-	}
-	return bytes / max(count, 1)
+	return holder{p.keeps(b.Messages) + " " + what, remedy, bytes}
 }
 
 // pendingHolders returns the scheduled messages, waiting retries and open transactions, by topic.
@@ -186,16 +227,24 @@ func (p *Policy) pendingHolders() (list []holder) {
 	return list
 }
 
-// queueHolders returns what consuming cannot free: the names of light queues and lite topics, and
-// the latest values of compacted topics.
-func (p *Policy) queueHolders() (list []holder) {
+// queueHolders returns what consuming cannot free: the names of light queues and lite topics without
+// a kept backlog, and the latest values of compacted topics.
+func (p *Policy) queueHolders(readers []reader) (list []holder) {
 	st := p.Storage.Store()
-	light := int64(st.LightQueueCount())
+	inUse := make(map[string]bool) // their backlogs include their names
+	for _, r := range readers {
+		if message.IsLightQueue(r.queue.Topic) {
+			inUse[r.queue.Topic] = true
+		}
+	}
+	light := int64(st.LightQueueCount() - len(inUse))
 	for parent, queues := range p.liteQueues() {
-		n := int64(len(queues))
+		n := int64(len(slices.DeleteFunc(queues, func(queue string) bool { return inUse[queue] })))
 		light -= n
-		what := fmt.Sprintf("the broker holds the offsets of %d lite topics of topic %s", n, parent)
-		list = append(list, holder{what, "let idle ones expire sooner (TopicConfig.LiteExpiration)", n * NameBytes})
+		if n > 0 {
+			what := fmt.Sprintf("the broker holds the offsets of %d lite topics of topic %s", n, parent)
+			list = append(list, holder{what, "let idle ones expire sooner (TopicConfig.LiteExpiration)", n * NameBytes})
+		}
 	}
 	if light > 0 {
 		what := fmt.Sprintf("the broker holds the offsets of %d light queues", light)

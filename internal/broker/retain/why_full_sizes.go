@@ -1,0 +1,95 @@
+package retain
+
+import (
+	"bytes"
+
+	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// Estimates of what messages take of a limit: their records, and the copy that the store reserves
+// for each light queue and lite topic. See docs/internals/space.md.
+
+// The size of a backlog is estimated from this many runs of messages.
+const sampleRuns, sampleRun = 4, 8
+
+// PendingBytes returns what a record takes that has yet to enter the queues of a topic.
+func PendingBytes(v message.View, topic string) int64 {
+	return int64(len(v)) * (1 + futureCopies(v, topic))
+}
+
+// futureCopies returns the number of light queues and lite topics that a record for a topic has yet to enter.
+// A retry or a dead letter enters none, unless it is a discarded transaction, which can be resumed.
+func futureCopies(v message.View, topic string) int64 {
+	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+	if len(names) == 0 {
+		return 0
+	}
+	_, isDiscarded := discarded.Of(v)
+	if message.HoldsCopies(topic) && !isDiscarded {
+		return 0
+	}
+	return 1 + int64(bytes.Count(names, []byte{','}))
+}
+
+// backlogBytes returns what n messages of a reader take.
+func (p *Policy) backlogBytes(r reader, n int64) int64 {
+	topic := r.queue.Topic
+	size := n * p.meanSize(r.queue, r.next)
+	readsOnlyLite := lite.IsQueue(topic) && !r.repeated && !p.Meta.HasOffsets(r.group, lite.Topic(topic).Owner())
+	switch {
+	case readsOnlyLite: // its group has no reader that counts the originals in the parent
+		return 2*size + NameBytes
+	case message.IsLightQueue(topic):
+		return size + NameBytes
+	case message.HoldsCopies(topic):
+		if v, ok := p.firstKept(r); ok {
+			return size * (1 + futureCopies(v, topic))
+		}
+	}
+	return size
+}
+
+// keptForLightQueues returns how many messages a topic without a subscription keeps only until their light queues finish them.
+func (p *Policy) keptForLightQueues(r reader) int64 {
+	scans := p.scans.Load()
+	if r.group != "" || scans == nil {
+		return 0
+	}
+	scanned := (*scans)[r.queue].kept
+	var n int64
+	for _, m := range scanned {
+		if len(m.copies) > 0 {
+			n++
+		}
+	}
+	return r.lag * n / int64(max(len(scanned), 1))
+}
+
+// firstKept returns the first message of a reader's backlog, if it is readable.
+func (p *Policy) firstKept(r reader) (message.View, bool) {
+	st, q := p.Storage.Store(), r.queue
+	from := max(r.next, st.MinOffset(q.Topic, q.ID))
+	got, err := st.Get(store.GetRequest{Topic: q.Topic, QueueID: q.ID, Offset: from, MaxMessages: 1, MaxBytes: 1 << 20})
+	if err != nil || len(got.Records) == 0 {
+		return nil, false
+	}
+	return got.Records[0], true
+}
+
+// meanSize estimates the bytes of a queue's records from an offset on.
+func (p *Policy) meanSize(q store.QueueID, from int64) int64 {
+	st := p.Storage.Store()
+	from, end := max(from, st.MinOffset(q.Topic, q.ID)), st.MaxOffset(q.Topic, q.ID)
+	var bytes, count int64
+	for step := max((end-from)/sampleRuns, sampleRun); from < end; from += step {
+		units, _ := st.Units(q.Topic, q.ID, from, sampleRun) // the other runs suffice
+		for _, u := range units {
+			bytes += int64(u.Size)
+			count++
+		}
+	}
+	return bytes / max(count, 1)
+}

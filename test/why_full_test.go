@@ -1,0 +1,158 @@
+package pocketmq_test
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"regexp"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// inboxNames returns the names of n light queues, from a number on.
+func inboxNames(first, n int) (names []string) {
+	for i := range n {
+		names = append(names, fmt.Sprintf("%%LMQ%%u%04d", first+i))
+	}
+	return names
+}
+
+// sendToU adds a backlog to topic U, which has no subscription.
+func (r *unreadRig) sendToU(kib int) {
+	for range kib << 10 / unreadBody {
+		m := withBody(pocketmq.Message{})
+		m.Topic = "U"
+		require.NoError(r.t, second(r.p.Send(r.t.Context(), m)))
+	}
+}
+
+// refusal sends messages with bodies of a size to T until the broker stays full. It returns the error's text.
+func (r *unreadRig) refusal(size int, next func(i int) pocketmq.Message) string {
+	sent := 0
+	send := func() error {
+		m := next(sent)
+		m.Topic, m.Body = "T", make([]byte, size)
+		_, _ = rand.Read(m.Body)
+		sent++
+		return second(r.p.Send(r.t.Context(), &m))
+	}
+	for {
+		for send() == nil {
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(12 * time.Second)
+		if err := send(); err != nil {
+			require.ErrorIs(r.t, err, pocketmq.ErrDiskFull)
+			r.t.Log(err)
+			return err.Error()
+		}
+	}
+}
+
+// offeredKiB returns the space that a refusal offers to free.
+func offeredKiB(t *testing.T, refusal string) int {
+	figure := regexp.MustCompile(`to free at most about (\d+) KiB`).FindStringSubmatch(refusal)
+	require.NotNil(t, figure, refusal)
+	kib, err := strconv.Atoi(figure[1])
+	require.NoError(t, err)
+	return kib
+}
+
+func TestAFullBrokerCountsTheReservedCopies(t *testing.T) {
+	t.Parallel()
+	const (
+		unread = `, such as %LMQ%u\d+ of topic T, which has no subscription: consume them, or delete those light queues \(Admin.DeleteTopic\)`
+		rival  = 1100 // KiB: more than the records of T, and less than those with their copies
+	)
+	inboxes := inboxNames(0, 200)
+	toAll := func(int) pocketmq.Message { return pocketmq.Message{LightQueues: inboxes} }
+	toOne := func(i int) pocketmq.Message { return pocketmq.Message{LightQueues: inboxNames(i%20, 1)} }
+	toLite := func(i int) pocketmq.Message { return pocketmq.Message{LiteTopic: fmt.Sprint("n", i%20)} }
+	consumeInboxes := func(r *unreadRig) {
+		r.drain(pocketmq.ConsumerConfig{Group: "G", LightParent: "T", Subscriptions: all(inboxes...)})
+	}
+	consumeLite := func(r *unreadRig) { r.drain(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}) }
+	for name, tc := range map[string]struct {
+		prepare, free  func(*unreadRig)
+		rivalKiB, size int
+		next           func(int) pocketmq.Message
+		want           string
+	}{
+		"many light queues": {size: 10, next: toAll, want: `messages in 200 light queues` + unread, free: consumeInboxes},
+		"deleted light queues": {
+			size: 10, next: toAll, want: unread,
+			free: func(r *unreadRig) {
+				for _, inbox := range inboxes {
+					require.NoError(r.t, r.c.Admin().DeleteTopic(r.t.Context(), inbox))
+				}
+			},
+		},
+		"light queues of a group": {
+			prepare: consumeInboxes, size: 10, next: toAll, free: consumeInboxes,
+			want: `messages in 200 light queues, such as %LMQ%u\d+ of topic T for consumer group G: consume them`,
+		},
+		"a consumed parent": {
+			prepare: func(r *unreadRig) { r.consume(pocketmq.ConsumerConfig{Group: "parent"}) },
+			size:    10, next: toAll, want: unread, free: consumeInboxes,
+		},
+		"one light queue each": {rivalKiB: rival, size: unreadBody, next: toOne, want: `messages in 20 light queues` + unread, free: consumeInboxes},
+		"a new light queue each": {
+			size: 10, want: unread,
+			next: func(i int) pocketmq.Message { return pocketmq.Message{LightQueues: inboxNames(i, 1)} },
+		},
+		"lite topics": {rivalKiB: rival, size: unreadBody, next: toLite, want: `messages of topic T, which has no subscription: consume`, free: consumeLite},
+		"lite topics of a group": {
+			prepare: consumeLite, rivalKiB: rival, size: unreadBody, next: toLite, want: `messages of topic T for consumer group G: consume`,
+			free: func(r *unreadRig) { require.NoError(r.t, r.c.Admin().SkipBacklog(r.t.Context(), "G", "T")) },
+		},
+		"a new lite topic each": {
+			prepare: consumeLite, size: 10, want: `messages of topic T for consumer group G: consume`,
+			next: func(i int) pocketmq.Message { return pocketmq.Message{LiteTopic: fmt.Sprint("n", i)} },
+		},
+		"scheduled lite messages": {
+			rivalKiB: rival, size: unreadBody, want: `scheduled messages of topic T: wait`,
+			next: func(int) pocketmq.Message { return pocketmq.Message{LiteTopic: "n", Delay: time.Hour} },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newUnreadRig(t)
+				if tc.prepare != nil {
+					tc.prepare(r)
+				}
+				r.sendToU(tc.rivalKiB)
+				refusal := r.refusal(tc.size, tc.next)
+				assert.Regexp(t, tc.want, refusal)
+				assert.Contains(t, refusal, "KiB of used and reserved space")
+				// Sends may take about three quarters of the limit.
+				assert.InEpsilon(t, 3*unreadLimit/4>>10-tc.rivalKiB, offeredKiB(t, refusal), 0.4)
+				if tc.free != nil {
+					tc.free(r)
+					time.Sleep(time.Minute)
+					r.sendToU(512)
+				}
+			})
+		})
+	}
+}
+
+func TestAFullBrokerCountsTheCopiesOfDiscardedTransactions(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUnreadRig(t)
+		unknown := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
+		for range 5 {
+			require.NoError(t, second(r.p.SendInTransaction(t.Context(), withBody(pocketmq.Message{LightQueues: inboxNames(0, 20)}), unknown)))
+		}
+		time.Sleep(20 * time.Minute)
+		refusal := r.refusal(unreadBody, func(int) pocketmq.Message { return pocketmq.Message{} })
+		assert.Contains(t, refusal, "5 discarded transactions in topic "+message.DiscardedTransactionTopic)
+		assert.InEpsilon(t, 5*21*unreadBody>>10, offeredKiB(t, refusal), 0.1)
+	})
+}
