@@ -50,8 +50,10 @@ func (h *Handlers) writeWithoutGrowth(position int64, rec message.Record, write 
 			return err
 		}
 	}
-	if growth := growthOf(&rec, v); growth > 0 {
-		reason, _ := message.Property(rec.Properties, message.PropLastError)
+	// An error that took the bytes of a resend's other properties would grow with each resend.
+	reason, _ := message.Property(rec.Properties, message.PropLastError)
+	lastReason, _ := message.PropertyBytes(v.Properties(), message.PropLastError)
+	if growth := max(growthOf(&rec, v), len(reason)-len(lastReason)); growth > 0 {
 		shortened := strings.ToValidUTF8(reason[:max(len(reason)-growth, 0)], "")
 		rec.Properties = message.WithLastError(rec.Properties, shortened)
 	}
