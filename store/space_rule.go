@@ -180,12 +180,15 @@ func (l limit) floors(ld load, room int64) floors {
 	if missing > l.unit()/4 {
 		f.replacement = unreachableFloor
 	}
-	// The shares of a disk would shrink until no waiting message could be delivered. A few that wait for long stop no others.
-	if missing > l.unit()/2 && !l.ofDir && ld.postponed > l.unit()/4 {
+	// Postponed outcomes would enlarge the deficit without end. A few that wait for long stop no others.
+	if missing > l.unit()/2 && ld.postponed > l.unit()/4 && !l.isExceeded(ld, room) {
 		f.postponement = unreachableFloor
 	}
 	return f
 }
+
+// isExceeded reports whether the backlog itself needs more than Config.MaxBytes. Only then may appends exceed it to drain sooner.
+func (l limit) isExceeded(ld load, room int64) bool { return l.ofDir && room+ld.postponed < 0 }
 
 func (l limit) floorsInRoom(ld load, sh shares, room int64) floors {
 	// Outcomes that are stored count as a use of their share, and not as a deficit.
@@ -193,7 +196,11 @@ func (l limit) floorsInRoom(ld load, sh shares, room int64) floors {
 	if l.ofDir {
 		missing := max(sh.belowOutcomes()-room, 0)
 		// Far above the limit, one share of garbage would not be worth a pass over the log.
-		base := ld.debt - missing - min(missing, ld.live/4)
+		moreGarbage := min(missing, ld.live/4)
+		if !l.isExceeded(ld, room) { // a step must still fit
+			moreGarbage = min(moreGarbage, max(ld.debt+sh.cleaning-missing-ld.step, 0))
+		}
+		base := ld.debt - missing - moreGarbage
 		// Outcomes get half as much. Stored ones use that up, and do not enlarge it.
 		extra := max(min(missing-ld.outcomes, (ld.live-ld.outcomes)/4), 0) / 2
 		unusedExtra := max(extra-max(ld.outcomes-sh.outcomes, 0), 0)

@@ -112,6 +112,16 @@ func TestAStepUsesTheCopiesOfAnInterruptedOne(t *testing.T) {
 	})
 }
 
+func TestASmallDeficitLeavesAStepWithinMaxBytes(t *testing.T) {
+	t.Parallel()
+	l := limit{min: 700 << 10, ofDir: true, keeps: true}
+	ld := load{live: 3 << 20, debt: 230 << 10, step: 90 << 10, largest: 2 << 10}
+	for missing := int64(0); missing <= ld.debt; missing += 1 << 10 {
+		l.free = ld.debt + l.shares(ld).belowOutcomes() - missing
+		require.GreaterOrEqual(t, l.floors(ld, l.room(ld)).receipt, ld.step, "%d bytes are missing", missing)
+	}
+}
+
 func TestResumedTransactionsLeaveTheShareOfOutcomes(t *testing.T) {
 	t.Parallel()
 	l := limit{min: 1 << 20, ofDir: true, keeps: true}

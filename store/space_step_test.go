@@ -280,6 +280,18 @@ func TestPostponedOutcomesLeaveADiskItsShareOfDeliveries(t *testing.T) {
 	assert.Equal(t, f.delivery, l.floors(ld, l.room(ld)).postponement, "one message may wait for days")
 }
 
+func TestPostponedOutcomesStayWithinMaxBytes(t *testing.T) {
+	l := limit{free: 1 << 20, min: 700 << 10, ofDir: true, keeps: true}
+	ld := load{live: 2 << 20, step: 90 << 10, largest: 400, waiting: true}
+	for ; l.free >= l.floors(ld, l.room(ld)).postponement+ld.largest; ld.debt += 300 {
+		ld.postponed += 300
+		require.Greater(t, l.room(ld), l.shares(ld).belowDeliveries())
+	}
+	l.free = -1 << 20
+	f := l.floors(ld, l.room(ld))
+	assert.Equal(t, f.delivery, f.postponement, "under a lowered limit")
+}
+
 func TestAFailedCheckpointReturnsItsSpace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -1,6 +1,7 @@
 package pocketmq_test
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -24,15 +25,51 @@ func TestLongerErrorsDoNotOverfillABroker(t *testing.T) {
 func TestResendsToAStoppedGroupDoNotOverfillABroker(t *testing.T) {
 	skipUnlessLong(t)
 	growthHistories(t, fullMix{Readers: []readerKind{popReader}, Bodies: []int{1}}, func(h *fullHistory) {
-		h.setFailure(deadLetterFailure)
-		for range 3 {
-			h.sendUntilRefused()
-			h.sleep(refusalTime)
-		}
+		h.fillWithDeadLetters()
 		h.stopGroups()
 		h.resendDuringFaults()
 		h.sleep(refusalTime)
 	})
+}
+
+// Each resend waits for a second, and adds the cost of its delivery.
+func TestABurstOfResendsDoesNotOverfillABroker(t *testing.T) {
+	skipUnlessLong(t)
+	mix := fullMix{
+		Readers: []readerKind{pullReader, popReader}, Bodies: []int{256}, Keys: 30, Bursts: true, MaxReconsume: 2,
+		Timings: []messageTiming{atOnce, afterLevel, afterTimer}, RetryLevels: []time.Duration{time.Second, time.Second, 10 * time.Second, 30 * time.Second},
+	}
+	growthHistories(t, mix, func(h *fullHistory) {
+		h.stopGroup(h.groups[1])
+		h.sendUntilRefused()
+		h.setFailure(plainFailure)
+		h.startGroups()
+		h.sleep(90 * time.Second)
+		h.lengthenErrors()
+		h.resendDuringFaults()
+	})
+}
+
+// A resend is larger than its dead letter, and a longer error could keep those bytes each time.
+func TestRepeatedResendsDoNotOverfillABroker(t *testing.T) {
+	skipUnlessLong(t)
+	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{1000}}, func(h *fullHistory) {
+		h.fillWithDeadLetters()
+		h.lengthenErrors()
+		for range 5 {
+			h.resendDuringFaults()
+			h.sleep(refusalTime)
+		}
+	})
+}
+
+// fillWithDeadLetters leaves the handlers failing.
+func (h *fullHistory) fillWithDeadLetters() {
+	h.setFailure(deadLetterFailure)
+	for range 3 {
+		h.sendUntilRefused()
+		h.sleep(refusalTime)
+	}
 }
 
 func TestFailedPopsOfManyGroupsDoNotOverfillABroker(t *testing.T) {
@@ -93,7 +130,7 @@ func growthHistories(t *testing.T, mix fullMix, operate func(*fullHistory)) {
 	}
 	mix.Batches = true
 	mix.RetryIn = time.Minute
-	mix.MaxReconsume = 1 << 20
+	mix.MaxReconsume = cmp.Or(mix.MaxReconsume, 1<<20)
 	for _, mix.OnDisk = range testenv.Size([]bool{false}, []bool{false, true}) {
 		t.Run(fmt.Sprint("OnDisk=", mix.OnDisk), func(t *testing.T) {
 			testenv.Histories(t, testenv.Seeds(1, 1), func(t *testing.T, rec *testenv.Run) {

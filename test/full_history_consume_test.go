@@ -221,6 +221,9 @@ func (h *fullHistory) resendDuringFaults() {
 		if err != nil {
 			require.ErrorIs(h.t, err, pocketmq.ErrDiskFull)
 		}
+		for range 10 { // the resends are due after a second
+			h.sleep(200 * time.Millisecond)
+		}
 	}
 }
 
