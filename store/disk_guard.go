@@ -89,6 +89,8 @@ type diskGuard struct {
 	deletesForDisk bool // the deletion for the last measurement is for the disk, not only for Config.MaxBytes
 	warnedUnknown  bool // it was logged that the free space is unknown
 	warnedShort    bool // it was logged that deleting would not suffice
+
+	warnedUncleanable bool // it was logged that the cleaner lacks its share
 }
 
 // diskProbe is one call of Config.FreeBytes.

@@ -66,7 +66,9 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	if hasDeleted {
 		g.signals.wakeJanitor()
 	}
-	g.warnUncleanable(state)
+	if earlier != earlierUnknown { // until then the owner may pin records that it has delivered
+		g.warnUncleanable(state.isUncleanable())
+	}
 	g.fresh = state
 	g.ledger.publish(state, probe.written, probe.dispatched)
 	g.verdict = &verdict{full: g.noteTightest(state, d)}
@@ -261,11 +263,12 @@ func (g *diskGuard) warnShort(l limit, short bool) {
 }
 
 // warnUncleanable reports when the invariant ends. Admission alone never causes that.
-func (g *diskGuard) warnUncleanable(state *spaceState) {
-	if state.isUncleanable() && !g.ledger.state().isUncleanable() {
+func (g *diskGuard) warnUncleanable(isUncleanable bool) {
+	if isUncleanable && !g.warnedUncleanable {
 		g.cfg.Logger.Warn("store: the disk may be too full to move the kept messages; free disk space, or consume the oldest ones",
 			"dir", g.cfg.Dir, "free", g.diskFree.Load(), risk.Stalled())
 	}
+	g.warnedUncleanable = isUncleanable
 }
 
 // noteDeleted follows the deletion of log files of some size.

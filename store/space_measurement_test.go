@@ -1,6 +1,8 @@
 package store
 
 import (
+	"bytes"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -67,6 +69,23 @@ func TestKeysCountIfTheyAreWrittenDuringAMeasurement(t *testing.T) {
 			require.Less(t, d.index.Size().Unwritten, indexBytes/4)
 		})
 		assert.Less(t, d.guard.ledger.room(), before-indexBytes)
+	})
+}
+
+// Until Measure, the owner is still loading its pins, and may list delivered messages too.
+func TestTheWarningOfAnUncleanableDiskWaitsForMeasure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const warning = "too full to move the kept messages"
+		var log bytes.Buffer
+		d := newLogDisk(t, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		d.put("a", 2, 400)
+		d.guard.earlier.Store(earlierUnknown)
+		d.leave(200)
+		assert.NotContains(t, log.String(), warning)
+
+		require.NoError(t, d.Measure(t.Context()))
+		d.leave(200)
+		assert.Equal(t, 1, strings.Count(log.String(), warning))
 	})
 }
 
