@@ -140,6 +140,9 @@ type Config struct {
 	// Rules is called like KeepFrom, and by [Store.Carry] and [Store.Compact]. It returns the
 	// queues whose records have a [Rule]. Retention follows those returned after KeepFrom.
 	Rules func() map[QueueID]Rule
+	// Released is called like Rules. It returns a position before which they keep nothing, because this
+	// replica's master has deleted those records, and the copies of the kept ones are durable here.
+	Released func() int64
 	// HasRetentions reports whether any Rule may have a Retention, and is called like Rules. While none
 	// has, a periodic check that finds nothing to delete does not call Rules. nil means that one may.
 	HasRetentions func() bool

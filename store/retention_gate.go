@@ -91,6 +91,9 @@ func (rt *retention) limitByRules(r *removal) (int64, error) {
 	for _, e := range needs {
 		first = min(first, e.pin)
 	}
+	if rt.cfg.Released != nil {
+		first = max(first, rt.cfg.Released())
+	}
 	rt.noteBlocked(r, first)
 	return first, nil
 }

@@ -91,6 +91,24 @@ func TestASlaveWithLittleSpaceKeepsWhatItsMasterHas(t *testing.T) {
 	})
 }
 
+// Only a master moves kept messages, so they would keep all later files of the slave.
+func TestASlaveKeepsNothingThatItsMasterHasDeleted(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true}, inDir(t), withFailover)
+		r.send("T", 0, 10, 5)
+		time.Sleep(time.Second)
+		require.NoError(t, r.c.Kill("broker-a", 1))
+		time.Sleep(5 * time.Minute)
+		require.Zero(t, r.stored("T"))
+		require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "g", "T"))
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 1))
+		r.send("T", 10, 11, 5)
+		time.Sleep(5 * time.Minute)
+		assert.Less(t, r.c.Broker("broker-a", 1).Metrics().Store.LogBytes, int64(smallFile))
+		assert.Equal(t, []pocketmq.KeptMessages{{Group: "g", Topic: "T", Messages: 1}}, r.c.Broker("broker-a", 1).Status().Kept)
+	})
+}
+
 func TestAbandonedPoppedMessagesAreReportedOnceWhenTheirFilesAreDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t))

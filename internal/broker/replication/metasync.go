@@ -164,7 +164,7 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first 
 	}
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	start, err := r.readMasterLog(limited, link.conn) // before the tables, which then are as new as its deletions
+	start, end, err := r.readMasterLog(limited, link.conn) // before the tables, which then are as new as its deletions
 	if _, responded := errors.AsType[*protocol.Error](err); err != nil && !responded {
 		return err
 	}
@@ -175,6 +175,7 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first 
 	if err := errors.Join(err, syncErr); err != nil {
 		return err
 	}
+	r.masterEnd.Store(end)
 	if r.masterFirst.Swap(start) != start && start > r.store().Positions().Min {
 		r.store().DeleteExpired()
 	}
@@ -193,17 +194,17 @@ func (r *Replica) noteCopy() error {
 	return r.state.setLost(0, metadata.AllTables)
 }
 
-// readMasterLog copies the pauses of the master's log, and returns its first position.
-func (r *Replica) readMasterLog(ctx context.Context, master protocol.Handler) (int64, error) {
+// readMasterLog copies the pauses of the master's log, and returns its first and last position.
+func (r *Replica) readMasterLog(ctx context.Context, master protocol.Handler) (first, end int64, _ error) {
 	log, err := protocol.Call(ctx, master, &protocol.ReadReplicaRequest{})
 	switch {
 	case errors.Is(err, protocol.ErrNotSupported): // an old master or a custom transport: the slave's rules decide
-		return math.MaxInt64, nil
+		return math.MaxInt64, math.MaxInt64, nil
 	case err != nil:
-		return 0, fmt.Errorf("start of the master's log: %w", err)
+		return 0, 0, fmt.Errorf("start of the master's log: %w", err)
 	}
 	r.store().AddPauses(log.Pauses)
-	return log.First, nil
+	return log.First, log.End, nil
 }
 
 // MasterFirst returns the position at which the master's log began at a slave's last metadata
@@ -212,6 +213,18 @@ func (r *Replica) MasterFirst(wanted store.Deletion) int64 {
 	first := r.masterFirst.Load()
 	if first <= wanted.Last && wanted.Reason == store.DeletedForSpace {
 		node.Signal(r.syncNow)
+	}
+	return first
+}
+
+// Released is the store's hook of that name. A subscription that began after the master's deletion would
+// keep those records here, and with them all later files, because only a master moves records.
+func (r *Replica) Released() int64 {
+	first := r.masterFirst.Load()
+	role, at := r.Role(), r.store().Positions()
+	hasMastersCopies := min(at.Dispatched, at.Synced) >= r.masterEnd.Load()
+	if role.Master || role.Fenced || !hasMastersCopies {
+		return 0
 	}
 	return first
 }

@@ -117,6 +117,7 @@ type Replica struct {
 	announced     atomic.Bool                 // it has tried to register in its current role
 	metaSynced    atomic.Bool                 // it has tried one metadata sync with its current master
 	masterFirst   atomic.Int64                // see MasterFirst
+	masterEnd     atomic.Int64                // of the master's log then; stored first
 	tables        atomic.Int32                // tablesLoaded, tablesRewound or tablesCopied
 	noTableSource atomic.Bool                 // the master knew of no slave at its start, or cannot read from its slaves
 	staticRun     atomic.Int32                // runNotBegun, runUnsaved or runSaved
