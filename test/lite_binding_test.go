@@ -91,3 +91,15 @@ func TestABindingIsRefusedIfTheLiteTopicsOfTheBacklogHaveExpired(t *testing.T) {
 		assert.ErrorContains(t, r.bind(), "Admin.SkipBacklog")
 	})
 }
+
+func TestAGroupIsBoundOnceItHasFinishedTheMessagesWithoutALiteTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newOrdinaryGroupRig(t)
+		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("plain")})))
+		require.ErrorContains(t, r.bind(), "has messages without a lite topic")
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
+		require.NoError(t, r.bind())
+		r.sent = 0
+		r.requireLiteConsumption()
+	})
+}

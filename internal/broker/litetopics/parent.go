@@ -47,15 +47,12 @@ func (s *Service) needsParent(ctx context.Context, group, parent string) (bool, 
 	if found, err := s.hasPendingUnnamed(ctx, parent); found || err != nil {
 		return true, err
 	}
-	committed := func(topic string, id int) int64 {
-		offset, _ := s.Meta.Offsets.Query(group, topic, id)
-		return offset
-	}
-	return s.hasStored(parent, func(id int) int64 { return committed(parent, id) }, func(v message.View) bool {
+	return s.hasStored(group, parent, func(v message.View) bool {
 		name, _ := message.PropertyBytes(v.Properties(), lite.Property)
 		queue := lite.Queue(parent, string(name))
 		offset, named := v.LightOffset(queue)
-		return !named || committed(queue, 0) <= offset && offset < s.Storage.Store().MinOffset(queue, 0)
+		committed, _ := s.Meta.Offsets.Query(group, queue, 0)
+		return !named || committed <= offset && offset < s.Storage.Store().MinOffset(queue, 0)
 	}), nil
 }
 

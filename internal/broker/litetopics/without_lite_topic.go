@@ -56,7 +56,7 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 	case err != nil:
 		s.Env.Log.Warn("a group was bound without a check for messages that have no lite topic", "group", group, "topic", parent, "err", err,
 			risk.Unprotected())
-	case !found && !s.hasUnnamed(parent):
+	case !found && !s.hasUnnamed(group, parent):
 	case refuses:
 		return protocol.Errorf(protocol.InvalidParameter, "topic %s has messages without a lite topic, which group %s would never get: "+
 			"subscribe an ordinary group to it first", parent, group)
@@ -87,9 +87,9 @@ func (s *Service) hasPendingUnnamed(ctx context.Context, parent string) (bool, e
 	return s.HasPending(ctx, func(v message.View) bool { return string(v.Topic()) == parent && unnamed(v) })
 }
 
-// hasUnnamed reports whether a parent stores a readable message without a lite topic. It reads
-// them only if there are more than its lite topics hold.
-func (s *Service) hasUnnamed(parent string) bool {
+// hasUnnamed reports whether a parent stores a readable message without a lite topic that a group has
+// not finished. It reads them only if there are more than its lite topics hold.
+func (s *Service) hasUnnamed(group, parent string) bool {
 	st, surplus := s.Storage.Store(), int64(0)
 	for id := range st.QueueCount(parent) {
 		surplus += st.MaxOffset(parent, id) - st.MinOffset(parent, id)
@@ -97,13 +97,14 @@ func (s *Service) hasUnnamed(parent string) bool {
 	for queue := range s.Meta.LiteQueues(parent) {
 		surplus -= st.MaxOffset(queue, 0) - st.MinOffset(queue, 0)
 	}
-	return surplus > 0 && s.hasStored(parent, func(int) int64 { return 0 }, unnamed)
+	return surplus > 0 && s.hasStored(group, parent, unnamed)
 }
 
-// hasStored reports whether a readable message of a parent matches, from an offset of each queue on.
-func (s *Service) hasStored(parent string, from func(queue int) int64, matches func(message.View) bool) bool {
+// hasStored reports whether a readable message of a parent matches, from a group's committed offsets on.
+func (s *Service) hasStored(group, parent string, matches func(message.View) bool) bool {
 	for id := range s.Storage.Store().QueueCount(parent) {
-		for v := range s.Storage.Messages(parent, id, from(id)) {
+		committed, _ := s.Meta.Offsets.Query(group, parent, id)
+		for v := range s.Storage.Messages(parent, id, committed) {
 			if matches(v) {
 				return true
 			}
