@@ -211,7 +211,7 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 		g.cfg.Logger.Warn("store: the free disk space is unknown; appends are accepted until a write fails", "dir", g.cfg.Dir, "err", err)
 	}
 	g.warnedUnknown = err != nil
-	state := &spaceState{usable: math.MaxInt64}
+	state := &spaceState{usable: math.MaxInt64, ownerBytes: g.configBytes.Load()}
 	if err != nil || g.cfg.MinFreeBytes <= 0 {
 		g.diskFree.Store(0)
 	} else {

@@ -63,6 +63,9 @@ func (g *diskGuard) keepReserve(measure bool) {
 		}
 		g.configBytes.Store(size)
 		size = (size + reserveWork + g.markBytes() + reserveSlack - 1) / reserveSlack * reserveSlack
+		if g.health.full.Load() != nil {
+			g.reserve.Shrink(size)
+		}
 	}
 	g.reserve.Resize(size)
 }

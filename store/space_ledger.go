@@ -35,6 +35,8 @@ type spaceState struct {
 	used   int64 // the size of the directory, with Config.MaxBytes
 	usable int64 // see diskGuard.usableBytes
 	plan   cleaningPlan
+	// ownerBytes is diskGuard.configBytes.
+	ownerBytes int64
 	// uncountedDebt is the most that load lacks because no survey was needed.
 	uncountedDebt int64
 	// uncountedLargest is likewise the most that load.largest would be, with Config.keeps.
@@ -187,7 +189,8 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 			return l.refusalOf(lim, free, lim.needed(state.load), state.used)
 		}
 		reclaimable := l.log.Size() + unseen.bytes + unseen.later + state.load.debt + state.load.consumed + state.uncountedDebt
-		isDrained := reclaimable < 2*lim.unit() // its other files exceed those of a new directory
+		// Its other files exceed those of a new directory. Large files of the owner may be the cause, though.
+		isDrained := reclaimable < 2*lim.unit() && state.ownerBytes < lim.unit()
 		full := l.refusalOf(lim, free, floor, state.used)
 		full.Oversized = neverFits || isDrained && k.isLarge(lim)
 		return full

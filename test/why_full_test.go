@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -154,5 +156,62 @@ func TestAFullBrokerCountsTheCopiesOfDiscardedTransactions(t *testing.T) {
 		refusal := r.refusal(unreadBody, func(int) pocketmq.Message { return pocketmq.Message{} })
 		assert.Contains(t, refusal, "5 discarded transactions in topic "+message.DiscardedTransactionTopic)
 		assert.InEpsilon(t, 5*21*unreadBody>>10, offeredKiB(t, refusal), 0.1)
+	})
+}
+
+// A subscription outlasts its light queue.
+func TestAFullBrokerNamesItsSubscriptionsAndFreesDeletedOnes(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const advice = `subscriptions, most of them of consumer group G: .*Admin.DeleteSubscription`
+		r := newUnreadRig(t)
+		admin := r.c.Admin()
+		send := func(size int) error {
+			m := pocketmq.Message{Topic: "T", Body: make([]byte, size)}
+			_, _ = rand.Read(m.Body)
+			return second(r.p.Send(t.Context(), &m))
+		}
+		var names []string
+		subscribe := func(n int) {
+			filters := make(map[string]pocketmq.Filter)
+			for _, name := range inboxNames(len(names), n) {
+				name += strings.Repeat("x", 110)
+				names = append(names, name)
+				filters[name] = pocketmq.Filter{}
+			}
+			require.NoError(t, r.consume(pocketmq.ConsumerConfig{Group: "G", LightParent: "T", Subscriptions: filters}).Close())
+			time.Sleep(time.Minute)
+			_ = send(1) // the checkpoint that follows resizes the reserve
+			time.Sleep(time.Minute)
+		}
+		subscribe(1700)
+		subscribe(600)
+		assert.Regexp(t, advice, send(400<<10), "not the message's size")
+		subscribe(300)
+		require.Regexp(t, advice, send(1))
+
+		if !testenv.Long() { // each deletion rewrites a large file
+			return
+		}
+		for _, name := range names[:700] {
+			require.NoError(t, admin.DeleteTopic(t.Context(), name))
+			require.NoError(t, admin.DeleteSubscription(t.Context(), "G", name))
+		}
+		time.Sleep(time.Minute)
+		assert.NoError(t, send(1))
+	})
+}
+
+func TestADrainedBrokerAdvisesToRepeatALargeSend(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUnreadRig(t)
+		r.consume(pocketmq.ConsumerConfig{Group: "G"})
+		r.pass(pocketmq.Message{})
+		time.Sleep(time.Minute)
+		large := pocketmq.Message{Topic: "T", Body: make([]byte, 700<<10)}
+		_, _ = rand.Read(large.Body)
+		p := producer(t, r.c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		require.ErrorContains(t, second(p.Send(t.Context(), new(large))), "try again")
+		time.Sleep(time.Second)
+		assert.NoError(t, second(p.Send(t.Context(), new(large))))
 	})
 }

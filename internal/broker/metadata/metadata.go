@@ -170,7 +170,7 @@ func (m *Metadata) saveTables() error {
 	return errors.Join(m.Topics.Persist(), m.Groups.Persist(), m.Offsets.Persist())
 }
 
-// Compact is Persist for a clean close: it also leaves each table whole in its file.
+// Compact is Persist that also leaves each table whole in its file.
 func (m *Metadata) Compact() error {
 	return errors.Join(m.Persist(), m.Topics.Compact(), m.Groups.Compact(), m.Offsets.Compact())
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -48,6 +49,7 @@ type maintenance struct {
 func (m *maintenance) run() error {
 	master := m.Replica.Role().Master
 	drained, obsolete := make(map[subscriptionKey]time.Time), make(map[string][]protocol.SubscriptionRecord)
+	var idle idleRecords
 	for s := range m.Scopes() {
 		records := m.allRecords(s)
 		if len(records) == 0 {
@@ -64,11 +66,13 @@ func (m *maintenance) run() error {
 				drained[subscriptionKey{s.Group, r.Topic}], ended = m.now, true
 			}
 			// An ended record stays while something would imply an active one, or another broker may lack it.
-			_, stays := slices.BinarySearch(implied, r.Topic)
-			stays = stays || !ended || m.now.Sub(time.UnixMilli(r.Version)) < forgetAfter
+			_, isImplied := slices.BinarySearch(implied, r.Topic)
+			stays := isImplied || !ended || m.now.Sub(time.UnixMilli(r.Version)) < forgetAfter
 			switch own := saved.Of(r.Topic); {
 			case !stays && own.State != "":
 				obsolete[s.Group] = append(obsolete[s.Group], own)
+			case r == own && ended && !isImplied && !m.exists(r.Topic):
+				idle.add(s.Group, own)
 			case stays && r != own && (own.State != "" || len(saved)+len(changes) < maxRecords):
 				changes = append(changes, r)
 			}
@@ -89,14 +93,53 @@ func (m *maintenance) run() error {
 	if !master {
 		return nil
 	}
+	yields := idle.bytes > 0 && m.lacksRoomFor(idle.bytes)
+	if yields {
+		for group, records := range idle.byGroup {
+			obsolete[group] = groups.Records(obsolete[group]).Merge(records...)
+		}
+	}
 	m.Replica.ReplicateCommit(m.Env.Tasks.Context(), false)
 	if err := m.Meta.Groups.Persist(); err != nil || len(obsolete) == 0 {
 		return err
 	}
-	return m.Meta.Groups.EditRecords(time.Now(), slices.Collect(maps.Keys(obsolete)), func(group string, old groups.Records) groups.Records {
+	err := m.Meta.Groups.EditRecords(time.Now(), slices.Collect(maps.Keys(obsolete)), func(group string, old groups.Records) groups.Records {
 		gone := groups.Records(obsolete[group])
 		return slices.DeleteFunc(slices.Clone(old), func(r protocol.SubscriptionRecord) bool { return gone.Of(r.Topic) == r })
 	})
+	if err != nil || !yields {
+		return err
+	}
+	return m.Meta.Compact() // the deletions have enlarged the journals
+}
+
+// idleRecords are the ended subscriptions to topics that do not exist. They yield their space early,
+// because one that returns from another broker keeps nothing.
+type idleRecords struct {
+	byGroup map[string]groups.Records
+	bytes   int64
+}
+
+func (i *idleRecords) add(group string, r protocol.SubscriptionRecord) {
+	if i.byGroup == nil {
+		i.byGroup = make(map[string]groups.Records)
+	}
+	i.byGroup[group] = append(i.byGroup[group], r)
+	i.bytes += RecordBytes(r)
+}
+
+// lacksRoomFor reports whether sends have less room left than some bytes.
+func (m *maintenance) lacksRoomFor(bytes int64) bool {
+	room := m.Storage.Store().Usage().RoomBytes
+	return room >= 0 && room < bytes
+}
+
+// exists reports whether this broker has a light queue, or any broker group has a topic.
+func (m *maintenance) exists(topic string) bool {
+	if message.IsLightQueue(topic) { // every valid name counts as a topic
+		return m.Storage.Store().QueueCount(topic) > 0
+	}
+	return m.HasTopic(topic) || m.elsewhere(topic)
 }
 
 // age adds to an active record the time for which its group has run without the topic.

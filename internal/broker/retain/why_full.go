@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -16,6 +17,10 @@ import (
 const (
 	// NameBytes is about what a light queue or lite topic takes in the checkpoints and offsets.
 	NameBytes = 400
+	// About what a topic and a consumer group take in the broker's files and its reserve.
+	topicBytes, groupBytes = 4 * 300, 4 * 500
+	// minSettingsBytes is the size from which those are named as a holder.
+	minSettingsBytes = 128 << 10
 	// maxCountedBytes ends the count of the values that await their compaction.
 	maxCountedBytes = 1 << 30
 	// whyFullRest is the multiple of its duration for which a result of WhyFull lasts at least.
@@ -64,17 +69,17 @@ func (p *Policy) WhyFull() string {
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
 	readers := p.keepingReaders()
-	all := slices.Concat(p.backlogHolders(readers), p.lightHolders(readers), p.pendingHolders(), p.queueHolders(readers))
+	all := slices.Concat(p.backlogHolders(readers), p.lightHolders(readers), p.pendingHolders(), p.queueHolders(readers), p.settingsHolders())
 	if len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
-		if p.isMostlyGarbage(all) {
-			text = "; most of the log awaits its deletion, so try again first" + text
-		}
-		letters := slices.DeleteFunc(all, func(h holder) bool { return h.remedy != deadLetterRemedy })
+		letters := slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.remedy != deadLetterRemedy })
 		if len(letters) > 0 && h.remedy != deadLetterRemedy && p.replacements.outcomesWait() {
 			text += "; consumers wait for space for their retries and dead letters" + slices.MaxFunc(letters, compareHolders).String()
 		}
+	}
+	if p.isMostlyGarbage(all) {
+		text = "; most of the log awaits its deletion, so try again first" + text
 	}
 	p.whyFull.Store(&reason{text, time.Now().Add(max(lasts, whyFullRest*time.Since(began)))})
 	return text
@@ -260,6 +265,30 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 		}
 	}
 	return list
+}
+
+// settingsHolders returns the topics, groups and subscriptions, if they take notable space.
+func (p *Policy) settingsHolders() []holder {
+	topics, groups := p.Meta.Topics.All(), p.Groups()
+	bytes := int64(len(topics))*topicBytes + int64(len(groups))*groupBytes
+	var subscriptions, most int
+	var largest string
+	for _, group := range groups {
+		records := p.Records(group)
+		bytes += progress.RecordBytes(records...)
+		subscriptions += len(records)
+		if len(records) > most {
+			largest, most = group, len(records)
+		}
+	}
+	if bytes < minSettingsBytes {
+		return nil
+	}
+	what := fmt.Sprintf("the broker holds the settings of %d topics, %d consumer groups and %d subscriptions", len(topics), len(groups), subscriptions)
+	if 2*most > subscriptions {
+		what += ", most of them of consumer group " + largest
+	}
+	return []holder{{what, "delete those that are no longer used (Admin.DeleteSubscription, Admin.DeleteGroup, Admin.DeleteTopic)", bytes}}
 }
 
 // heldBytes estimates what subscriptions keep of some queues. Deleting keys would not free that.

@@ -38,11 +38,24 @@ func (r *Reserve) Resize(size int64) {
 	defer r.mu.Unlock()
 	r.size = max(r.size, size)
 	isOversized := size > 0 && 2*size < max(r.size, r.held)
-	if isOversized && r.borrowers == 0 {
+	if isOversized {
+		r.shrinkLocked(size)
+	}
+	r.fillLocked()
+}
+
+// Shrink lowers the size of the reserve to at most size bytes, unless it is lent.
+func (r *Reserve) Shrink(size int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.shrinkLocked(min(size, r.size))
+}
+
+func (r *Reserve) shrinkLocked(size int64) {
+	if r.borrowers == 0 {
 		r.size = size
 		r.truncateLocked(size)
 	}
-	r.fillLocked()
 }
 
 // Lend frees all but keep bytes until every borrower has called its giveBack.
