@@ -60,6 +60,8 @@ type diskGuard struct {
 	reserve     *vfs.Reserve
 	configBytes atomic.Int64 // size of the owner's files, which the reserve includes
 	reservedAt  int64        // first position of the last file when the janitor sized the reserve
+	// metadataBytes is the owner's files and the names of the queues then. It is owned by the janitor.
+	metadataBytes int64
 
 	ledger ledger
 	// Hooks: appender.nextPosition, dispatcher.dispatched, and from the start of the janitor on retention.surveyForSpace.
@@ -211,7 +213,7 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 		g.cfg.Logger.Warn("store: the free disk space is unknown; appends are accepted until a write fails", "dir", g.cfg.Dir, "err", err)
 	}
 	g.warnedUnknown = err != nil
-	state := &spaceState{usable: math.MaxInt64, ownerBytes: g.configBytes.Load()}
+	state := &spaceState{usable: math.MaxInt64, metadataBytes: g.metadataBytes}
 	if err != nil || g.cfg.MinFreeBytes <= 0 {
 		g.diskFree.Store(0)
 	} else {

@@ -3,9 +3,11 @@ package store
 import (
 	"cmp"
 	"io/fs"
+	"os"
 	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
+	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 )
 
 // The disk guard watches two limits alike: the disk, and Config.MaxBytes.
@@ -75,6 +77,9 @@ func (c *Config) dirLimit(used int64) limit {
 // dirBytes returns the size of the directory. It counts whole blocks, as the disk does.
 func (g *diskGuard) dirBytes() int64 {
 	size := g.log.Size() + int64(len(g.log.Files())+2)*fileOverhead
+	if info, err := os.Stat(filepath.Join(g.log.Dir, commitlog.FirstName)); err == nil { // fileOverhead covers its last block
+		size += info.Size()
+	}
 	_ = filepath.WalkDir(g.cfg.Dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil { // it was removed meanwhile
 			return nil

@@ -62,8 +62,10 @@ func (g *diskGuard) keepReserve(measure bool) {
 			}
 		}
 		g.configBytes.Store(size)
-		size = (size + reserveWork + g.markBytes() + reserveSlack - 1) / reserveSlack * reserveSlack
-		if g.health.full.Load() != nil {
+		size += g.markBytes()
+		g.metadataBytes = size
+		size = (size + reserveWork + reserveSlack - 1) / reserveSlack * reserveSlack
+		if g.tight.Load() {
 			g.reserve.Shrink(size)
 		}
 	}

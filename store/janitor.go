@@ -78,8 +78,8 @@ func (j *janitor) watching() bool {
 // runJobs runs the janitor's jobs. Each returns at once if it has nothing to do, logs its own errors, and leaves the
 // rest to a later call. ticked means that periodic work is due.
 func (j *janitor) runJobs(ticked, checkpointDue bool) {
-	staysFull := ticked && j.health.full.Load() != nil // no append follows the change of the owner's files
-	j.guard.keepReserve(checkpointDue || staysFull)
+	staysTight := ticked && j.guard.tight.Load() // no append may follow the change of the owner's files
+	j.guard.keepReserve(checkpointDue || staysTight)
 	j.appender.prepareFile()
 	j.rollDerived()
 	j.dispatcher.writeIndex()

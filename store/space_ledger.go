@@ -35,8 +35,8 @@ type spaceState struct {
 	used   int64 // the size of the directory, with Config.MaxBytes
 	usable int64 // see diskGuard.usableBytes
 	plan   cleaningPlan
-	// ownerBytes is diskGuard.configBytes.
-	ownerBytes int64
+	// metadataBytes is that of the diskGuard.
+	metadataBytes int64
 	// uncountedDebt is the most that load lacks because no survey was needed.
 	uncountedDebt int64
 	// uncountedLargest is likewise the most that load.largest would be, with Config.keeps.
@@ -189,8 +189,8 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 			return l.refusalOf(lim, free, lim.needed(state.load), state.used)
 		}
 		reclaimable := l.log.Size() + unseen.bytes + unseen.later + state.load.debt + state.load.consumed + state.uncountedDebt
-		// Its other files exceed those of a new directory. Large files of the owner may be the cause, though.
-		isDrained := reclaimable < 2*lim.unit() && state.ownerBytes < lim.unit()
+		// Its other files exceed those of a new directory. Large metadata may be the cause, though.
+		isDrained := reclaimable < 2*lim.unit() && state.metadataBytes < lim.unit()
 		full := l.refusalOf(lim, free, floor, state.used)
 		full.Oversized = neverFits || isDrained && k.isLarge(lim)
 		return full

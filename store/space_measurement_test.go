@@ -3,6 +3,8 @@ package store
 import (
 	"bytes"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 )
 
 // measureAround runs act during a measurement, after the disk was measured. The next measurement lasts until the test ends.
@@ -104,4 +107,14 @@ func TestAMeasurementStartsAtMostOneFile(t *testing.T) {
 		d.runJanitor()
 		assert.Len(t, d.log.Files(), 2)
 	})
+}
+
+// That file names each empty queue.
+func TestTheSizeOfTheDirectoryIncludesTheStartOfTheLog(t *testing.T) {
+	t.Parallel()
+	s := mustOpen(t, testConfig(t))
+	defer mustClose(t, s)
+	before := s.Usage().DirBytes
+	require.NoError(t, os.WriteFile(filepath.Join(s.log.Dir, commitlog.FirstName), make([]byte, 1<<20), 0o600))
+	assert.GreaterOrEqual(t, s.Usage().DirBytes, before+1<<20)
 }

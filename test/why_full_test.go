@@ -70,7 +70,7 @@ func offeredKiB(t *testing.T, refusal string) int {
 func TestAFullBrokerCountsTheReservedCopies(t *testing.T) {
 	t.Parallel()
 	const (
-		unread = `, such as %LMQ%u\d+ of topic T, which has no subscription: consume them, or delete those light queues \(Admin.DeleteTopic\)`
+		unread = `, such as topic T's %LMQ%u\d+, which has no subscription: consume them, or delete those light queues \(Admin.DeleteTopic\)`
 		rival  = 1100 // KiB: more than the records of T, and less than those with their copies
 	)
 	inboxes := inboxNames(0, 200)
@@ -98,7 +98,7 @@ func TestAFullBrokerCountsTheReservedCopies(t *testing.T) {
 		},
 		"light queues of a group": {
 			prepare: consumeInboxes, size: 10, next: toAll, free: consumeInboxes,
-			want: `messages in 200 light queues, such as %LMQ%u\d+ of topic T for consumer group G: consume them`,
+			want: `messages in 200 light queues, such as topic T's %LMQ%u\d+ for consumer group G: consume them`,
 		},
 		"a consumed parent": {
 			prepare: func(r *unreadRig) { r.consume(pocketmq.ConsumerConfig{Group: "parent"}) },
@@ -213,5 +213,27 @@ func TestADrainedBrokerAdvisesToRepeatALargeSend(t *testing.T) {
 		require.ErrorContains(t, second(p.Send(t.Context(), new(large))), "try again")
 		time.Sleep(time.Second)
 		assert.NoError(t, second(p.Send(t.Context(), new(large))))
+	})
+}
+
+// The journals, the backups and the reserve would otherwise keep their size until a restart.
+func TestDeletedGroupsFreeTheirSpace(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUnreadRig(t)
+		group := func(i int) string { return fmt.Sprint(strings.Repeat("g", 110), i) }
+		const groups = 1200
+		for i := range groups {
+			require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), group(i), "U"))
+		}
+		time.Sleep(time.Minute)
+		for i := range groups {
+			require.NoError(t, r.c.Admin().DeleteGroup(t.Context(), group(i)))
+		}
+		time.Sleep(time.Minute)
+		large := pocketmq.Message{Topic: "T", Body: make([]byte, 700<<10)}
+		_, _ = rand.Read(large.Body)
+		for began := time.Now(); second(r.p.Send(t.Context(), new(large))) != nil; time.Sleep(time.Second) {
+			require.Less(t, time.Since(began), time.Minute)
+		}
 	})
 }

@@ -170,7 +170,12 @@ func (m *Metadata) saveTables() error {
 	return errors.Join(m.Topics.Persist(), m.Groups.Persist(), m.Offsets.Persist())
 }
 
-// Compact is Persist that also leaves each table whole in its file.
+// Compact is Persist for a clean close: it also leaves each table whole in its file.
 func (m *Metadata) Compact() error {
 	return errors.Join(m.Persist(), m.Topics.Compact(), m.Groups.Compact(), m.Offsets.Compact())
+}
+
+// Shrink frees what deleted entries still take in the tables' files, journals and backups.
+func (m *Metadata) Shrink() error {
+	return errors.Join(m.Persist(), m.Topics.Shrink(), m.Groups.Shrink(), m.Offsets.Shrink())
 }

@@ -342,10 +342,15 @@ func (t *Table) Persist() error {
 }
 
 // Compact leaves the whole table in its file, without a journal.
-func (t *Table) Compact() error {
+func (t *Table) Compact() error { return t.rewrite(t.file.Compact) }
+
+// Shrink is Compact that also renews the backup.
+func (t *Table) Shrink() error { return t.rewrite(t.file.Shrink) }
+
+func (t *Table) rewrite(how func(whole func() []byte) error) error {
 	t.saving.Lock()
 	defer t.saving.Unlock()
-	if err := t.file.Compact(t.encodeWhole); err != nil {
+	if err := how(t.encodeWhole); err != nil {
 		return fmt.Errorf("consumer offsets: %w", err)
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 const (
@@ -18,6 +19,8 @@ const (
 	minExpiry = time.Minute
 	// maxExpiryStep limits the steps in which that time is counted. A shorter run counts nothing.
 	maxExpiryStep = 10 * time.Minute
+	// freeSpacePause limits how often a full broker rewrites its metadata.
+	freeSpacePause = 30 * time.Second
 )
 
 // absence is an uninterrupted time in which a group runs without a topic, not yet in its record.
@@ -27,15 +30,36 @@ type absence struct {
 }
 
 // Maintainer returns the periodic task that keeps a master's subscription records up to date. It
-// copies those of the other broker groups, saves the implied ones, and expires unused ones.
+// copies those of the other broker groups, saves the implied ones, and expires unused ones. While
+// sends are refused, it also frees the space of deleted metadata.
 func (t *Tracker) Maintainer() func(context.Context, time.Time) error {
 	var absences map[subscriptionKey]absence
+	var freedAt time.Time
 	return func(ctx context.Context, now time.Time) (err error) {
 		m := maintenance{Tracker: t, now: now, before: absences, absences: make(map[subscriptionKey]absence)}
+		m.freesSpace = now.Sub(freedAt) >= freeSpacePause && t.lacksSpace()
 		waitErr := t.Meta.BetweenDeletions(ctx, func() { err = m.run() }) // or it could recreate a deleted group
 		absences = m.absences
+		if m.freesSpace {
+			freedAt = now
+			t.shrinkTables()
+		}
 		t.confirmSoon()
 		return cmp.Or(waitErr, err)
+	}
+}
+
+// NoteRefusal follows a send that was refused for lack of space.
+func (t *Tracker) NoteRefusal() { t.refusedSend.Store(true) }
+
+// lacksSpace reports whether the store is full, or a send was refused since the last call.
+func (t *Tracker) lacksSpace() bool {
+	return t.refusedSend.Swap(false) || store.IsDiskFull(t.Storage.Store().Err())
+}
+
+func (t *Tracker) shrinkTables() {
+	if err := t.Storage.Store().WithReserve(t.Meta.Shrink); err != nil && !store.IsDiskFull(err) { // a full disk is reported anyway
+		t.Env.Log.Warn("cannot rewrite the metadata files to free space; retrying later", "err", err)
 	}
 }
 
@@ -44,12 +68,12 @@ type maintenance struct {
 	*Tracker
 	now              time.Time
 	before, absences map[subscriptionKey]absence
+	freesSpace       bool
 }
 
 func (m *maintenance) run() error {
 	master := m.Replica.Role().Master
 	drained, obsolete := make(map[subscriptionKey]time.Time), make(map[string][]protocol.SubscriptionRecord)
-	var idle idleRecords
 	for s := range m.Scopes() {
 		records := m.allRecords(s)
 		if len(records) == 0 {
@@ -68,11 +92,12 @@ func (m *maintenance) run() error {
 			// An ended record stays while something would imply an active one, or another broker may lack it.
 			_, isImplied := slices.BinarySearch(implied, r.Topic)
 			stays := isImplied || !ended || m.now.Sub(time.UnixMilli(r.Version)) < forgetAfter
-			switch own := saved.Of(r.Topic); {
-			case !stays && own.State != "":
+			own := saved.Of(r.Topic)
+			// One that returns from another broker keeps nothing while its topic does not exist.
+			yields := m.freesSpace && ended && r == own && !isImplied && !m.exists(r.Topic)
+			switch {
+			case yields || !stays && own.State != "":
 				obsolete[s.Group] = append(obsolete[s.Group], own)
-			case r == own && ended && !isImplied && !m.exists(r.Topic):
-				idle.add(s.Group, own)
 			case stays && r != own && (own.State != "" || len(saved)+len(changes) < maxRecords):
 				changes = append(changes, r)
 			}
@@ -93,45 +118,14 @@ func (m *maintenance) run() error {
 	if !master {
 		return nil
 	}
-	yields := idle.bytes > 0 && m.lacksRoomFor(idle.bytes)
-	if yields {
-		for group, records := range idle.byGroup {
-			obsolete[group] = groups.Records(obsolete[group]).Merge(records...)
-		}
-	}
 	m.Replica.ReplicateCommit(m.Env.Tasks.Context(), false)
 	if err := m.Meta.Groups.Persist(); err != nil || len(obsolete) == 0 {
 		return err
 	}
-	err := m.Meta.Groups.EditRecords(time.Now(), slices.Collect(maps.Keys(obsolete)), func(group string, old groups.Records) groups.Records {
+	return m.Meta.Groups.EditRecords(time.Now(), slices.Collect(maps.Keys(obsolete)), func(group string, old groups.Records) groups.Records {
 		gone := groups.Records(obsolete[group])
 		return slices.DeleteFunc(slices.Clone(old), func(r protocol.SubscriptionRecord) bool { return gone.Of(r.Topic) == r })
 	})
-	if err != nil || !yields {
-		return err
-	}
-	return m.Meta.Compact() // the deletions have enlarged the journals
-}
-
-// idleRecords are the ended subscriptions to topics that do not exist. They yield their space early,
-// because one that returns from another broker keeps nothing.
-type idleRecords struct {
-	byGroup map[string]groups.Records
-	bytes   int64
-}
-
-func (i *idleRecords) add(group string, r protocol.SubscriptionRecord) {
-	if i.byGroup == nil {
-		i.byGroup = make(map[string]groups.Records)
-	}
-	i.byGroup[group] = append(i.byGroup[group], r)
-	i.bytes += RecordBytes(r)
-}
-
-// lacksRoomFor reports whether sends have less room left than some bytes.
-func (m *maintenance) lacksRoomFor(bytes int64) bool {
-	room := m.Storage.Store().Usage().RoomBytes
-	return room >= 0 && room < bytes
 }
 
 // exists reports whether this broker has a light queue, or any broker group has a topic.

@@ -41,15 +41,6 @@ func (s *recordState) obsoleteUpTo(group string) int64 {
 	return -1
 }
 
-// RecordBytes estimates the space of records. Each is in a file and its backup, and the store reserves as much again.
-func RecordBytes(records ...protocol.SubscriptionRecord) (bytes int64) {
-	const copies, fixed = 4, 180
-	for _, r := range records {
-		bytes += copies * int64(fixed+len(r.Topic))
-	}
-	return bytes
-}
-
 // Records implements Knowledge.
 func (t *Tracker) Records(group string) groups.Records { return t.Meta.Records(group) }
 

@@ -3,6 +3,7 @@ package progress
 import (
 	"iter"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
@@ -45,6 +46,7 @@ type Tracker struct {
 
 	assignments assignments
 	records     recordState
+	refusedSend atomic.Bool // see NoteRefusal
 	unconfirmed unconfirmed
 }
 

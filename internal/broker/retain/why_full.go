@@ -8,17 +8,19 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
 const (
 	// NameBytes is about what a light queue or lite topic takes in the checkpoints and offsets.
 	NameBytes = 400
-	// About what a topic and a consumer group take in the broker's files and its reserve.
-	topicBytes, groupBytes = 4 * 300, 4 * 500
+	// About what a topic, a consumer group and a subscription without its topic's name take in a file.
+	topicBytes, groupBytes, subscriptionBytes = 300, 500, 180
+	// settingsCopies counts that file, its backup, and the store's reserve for both.
+	settingsCopies = 4
 	// minSettingsBytes is the size from which those are named as a holder.
 	minSettingsBytes = 128 << 10
 	// maxCountedBytes ends the count of the values that await their compaction.
@@ -66,6 +68,7 @@ func (p *Policy) WhyFull() string {
 			return last.text
 		}
 	}
+	p.NoteRefusal()
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
 	readers := p.keepingReaders()
@@ -165,10 +168,11 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 			example, most = r, size
 		}
 	}
-	what := fmt.Sprintf("%s messages in %d light queues, such as %s", p.keeps(messages), len(longest), example.queue.Topic)
+	name := example.queue.Topic
 	if v, ok := p.firstKept(example); ok {
-		what += " of topic " + string(v.Topic())
+		name = fmt.Sprintf("topic %s's %s", v.Topic(), name)
 	}
+	what := fmt.Sprintf("%s messages in %d light queues, such as %s", p.keeps(messages), len(longest), name)
 	if example.group == "" {
 		what += ", which has no subscription"
 	} else {
@@ -253,6 +257,12 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 	}
 	if light > 0 {
 		what := fmt.Sprintf("the broker holds the offsets of %d light queues", light)
+		for q := range st.Queues() {
+			if isPlainLightQueue(q.Topic) && !inUse[q.Topic] {
+				what += ", such as " + q.Topic
+				break
+			}
+		}
 		list = append(list, holder{what, "delete those that are no longer used (Admin.DeleteTopic)", light * NameBytes})
 	}
 	if compacted := st.CompactedQueues(); len(compacted) > 0 {
@@ -274,13 +284,19 @@ func (p *Policy) settingsHolders() []holder {
 	var subscriptions, most int
 	var largest string
 	for _, group := range groups {
-		records := p.Records(group)
-		bytes += progress.RecordBytes(records...)
-		subscriptions += len(records)
-		if len(records) > most {
-			largest, most = group, len(records)
+		n := 0
+		for _, r := range p.Records(group) {
+			bytes += subscriptionBytes + int64(len(r.Topic))
+			if r.State != protocol.SubscriptionDeleted {
+				n++
+			}
+		}
+		subscriptions += n
+		if n > most {
+			largest, most = group, n
 		}
 	}
+	bytes *= settingsCopies
 	if bytes < minSettingsBytes {
 		return nil
 	}

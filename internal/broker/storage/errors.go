@@ -34,8 +34,8 @@ func (s *Storage) Refusal(err error) string {
 		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes more than its %d KiB "+
 			"(BrokerConfig.MaxBytes); send less at once, or raise the limit", s.cfg.Broker, full.Max>>10)
 	case full.Oversized:
-		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes %d MiB free on %s; "+
-			"send less at once, or free disk space", s.cfg.Broker, full.Min>>20, full.Dir)
+		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes %s free on %s; "+
+			"send less at once, or free disk space", s.cfg.Broker, sizeText(full.Min), full.Dir)
 	}
 	why := s.hooks.Load().WhyFull()
 	if full.Max > 0 {
@@ -50,8 +50,15 @@ func (s *Storage) Refusal(err error) string {
 	if why != "" {
 		minimum += ", or the room to deliver the kept messages"
 	}
-	return fmt.Sprintf("%s refuses sends: %d MiB free on %s, minimum %d MiB (%s); reads continue%s",
-		s.cfg.Broker, full.Free>>20, full.Dir, full.Min>>20, minimum, why)
+	return fmt.Sprintf("%s refuses sends: %s free on %s, minimum %s (%s); reads continue%s",
+		s.cfg.Broker, sizeText(full.Free), full.Dir, sizeText(full.Min), minimum, why)
+}
+
+func sizeText(bytes int64) string {
+	if bytes < 10<<20 {
+		return fmt.Sprintf("%d KiB", bytes>>10)
+	}
+	return fmt.Sprintf("%d MiB", bytes>>20)
 }
 
 // WriteError converts the error of a write to a wire error.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
@@ -130,6 +131,17 @@ func (j *Journaled) Compact(whole func() []byte) error {
 		return nil
 	}
 	return j.rewriteLocked(whole())
+}
+
+// Shrink is Compact that also renews the backup, which may be of a much larger version.
+func (j *Journaled) Shrink(whole func() []byte) error {
+	if err := j.Compact(whole); err != nil {
+		return err
+	}
+	if _, err := os.Stat(j.file.backup()); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return j.BackUp()
 }
 
 // rewriteLocked removes the journal last: until then the former backup needs it.

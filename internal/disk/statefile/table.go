@@ -289,13 +289,18 @@ func persist[V any](tx *Tx[V]) error {
 }
 
 // Compact leaves the whole table in its file, without a journal.
-func (t *Table[V]) Compact() error {
+func (t *Table[V]) Compact() error { return t.rewrite((*Journaled).Compact) }
+
+// Shrink is Compact that also renews the backup.
+func (t *Table[V]) Shrink() error { return t.rewrite((*Journaled).Shrink) }
+
+func (t *Table[V]) rewrite(how func(*Journaled, func() []byte) error) error {
 	if t.file == nil {
 		return nil
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	if err := t.file.Compact(t.encodeCurrent); err != nil {
+	if err := how(t.file, t.encodeCurrent); err != nil {
 		return t.wrap(err)
 	}
 	return nil
