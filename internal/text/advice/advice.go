@@ -18,6 +18,10 @@ func ReplaceGoNames(text string) string {
 		{"Admin.AddWritePerm", "pocketmq broker enable-writes"},
 		{"Admin.DeleteTopic", "pocketmq topic delete"},
 		{"Admin.DeleteGroup", "pocketmq group delete"},
+		{"Admin.DeleteSubscription", "pocketmq subscription delete"},
+		{"GroupUpdate.Lite, ", ""}, // the attribute follows
+		{"LiteGroup.Wildcard (attribute lite.sub.wildcard)", "the attribute lite.sub.wildcard"},
+		{"consume it without LiteTopics", "consume it with an ordinary consumer"},
 		{"Admin.ResendAndDeleteDeadLetters", "pocketmq group resend --delete"},
 		{"delete keys (Table.Delete)", "send tombstones for some keys"},
 		{"Admin.DeleteDeadLetters", "pocketmq group delete-dead-letters"},
