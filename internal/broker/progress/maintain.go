@@ -58,7 +58,7 @@ func (t *Tracker) lacksSpace() bool {
 }
 
 func (t *Tracker) shrinkTables() {
-	if err := t.Storage.Store().WithReserve(t.Meta.Shrink); err != nil && !store.IsDiskFull(err) { // a full disk is reported anyway
+	if err := t.Meta.Shrink(); err != nil && !store.IsDiskFull(err) { // a full disk is reported anyway
 		t.Env.Log.Warn("cannot rewrite the metadata files to free space; retrying later", "err", err)
 	}
 }
