@@ -271,7 +271,8 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 		recent, _ := st.UncompactedBytes(st.Positions().Dispatched, maxCountedBytes) // after an error the others suffice
 		if bytes := st.CompactedBytes() + recent - p.heldBytes(compacted); bytes > 0 {
 			what := fmt.Sprintf("compacted topics such as %s keep their latest values, and deleted keys for BrokerConfig.TombstoneRetention", longest.Topic)
-			list = append(list, holder{what, "delete keys (Table.Delete) and compact after that time (Admin.Compact), or delete the topic (Admin.DeleteTopic)", bytes})
+			const remedy = "delete keys (Table.Delete) and compact after that time (Admin.Compact), or delete the topic (Admin.DeleteTopic)"
+			list = append(list, holder{what, remedy, bytes})
 		}
 	}
 	return list
