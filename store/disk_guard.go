@@ -60,7 +60,7 @@ type diskGuard struct {
 	reserve     *vfs.Reserve
 	configBytes atomic.Int64 // size of the owner's files, which the reserve includes
 	reservedAt  int64        // first position of the last file when the janitor sized the reserve
-	// metadataBytes is the owner's files and the names of the queues then. It is owned by the janitor.
+	// metadataBytes is the size of the owner's files and of commitlog/first, as of the last sizing of the reserve. The janitor owns it.
 	metadataBytes int64
 
 	ledger ledger
