@@ -140,6 +140,9 @@ type Config struct {
 	// Rules is called like KeepFrom, and by [Store.Carry] and [Store.Compact]. It returns the
 	// queues whose records have a [Rule]. Retention follows those returned after KeepFrom.
 	Rules func() map[QueueID]Rule
+	// SaveRules is called like Rules near a limit, before the store gives away the room of the records that they
+	// no longer keep. It makes durable whatever released those, because a crash would keep them again.
+	SaveRules func()
 	// Released is called like Rules. It returns a position before which they keep nothing, because this
 	// replica's master has deleted those records, and the copies of the kept ones are durable here.
 	Released func() int64

@@ -127,6 +127,9 @@ func (rt *retention) surveyForSpace() (*survey, error) {
 	pins := rt.cfg.pins() // first, or a message that enters its queue meanwhile would be in neither list
 	var needs []need
 	rules := rt.rules()
+	if rt.cfg.SaveRules != nil {
+		rt.cfg.SaveRules()
+	}
 	if len(rules) > 0 {
 		var err error
 		if needs, err = rt.needs(rt.ruledQueues(), rules, DeletedForSpace); err != nil {

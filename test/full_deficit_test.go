@@ -160,3 +160,48 @@ func TestOutcomesThatPrecedeTheMeasurementOfTheirMessageLeaveItsShares(t *testin
 		h.refill()
 	})
 }
+
+// A commit in a light queue ends the debt of its copies, and sends take that room.
+func TestACrashAfterCommitsCausesNoDeficit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDeficitRig(t)
+		queues := []string{"%LMQ%a", "%LMQ%b", "%LMQ%c", "%LMQ%d", "%LMQ%e", "%LMQ%f"}
+		var handled atomic.Int64
+		count := pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
+			handled.Add(1)
+			return nil
+		})
+		readLightQueues := func() {
+			for i, name := range queues {
+				c := consumer(t, r.c, pocketmq.ConsumerConfig{Group: fmt.Sprint("light", i), LightParent: "T", Subscriptions: all(name), Handler: count})
+				time.Sleep(100 * time.Millisecond)
+				require.NoError(t, c.Close())
+			}
+		}
+		fill := func(lightQueues ...string) (sent int) {
+			for refused := 0; refused < 3; {
+				_, err := r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 16<<10), LightQueues: lightQueues})
+				if err == nil {
+					sent++
+					continue
+				}
+				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+				refused++
+				synctest.Wait() // for the measurement that a refusal requests
+			}
+			return sent
+		}
+		require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "stopped", "T"))
+		readLightQueues()
+		sent := fill(queues...)
+		time.Sleep(time.Minute)
+
+		readLightQueues()
+		require.EqualValues(t, sent*len(queues), handled.Load())
+		require.Positive(t, fill())
+		require.NoError(t, r.c.Kill("broker-a", 0)) // before Timings.OffsetPersist has passed
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		time.Sleep(time.Minute)
+		assert.NotContains(t, r.log.String(), uncleanableWarning)
+	})
+}

@@ -288,7 +288,7 @@ func (b *Broker) wireStorageHooks() {
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
-		Rules: b.retention.Rules, Released: b.replica.Released, HasRetentions: b.retention.HasRetentions,
+		Rules: b.retention.Rules, SaveRules: b.retention.SaveRules, Released: b.replica.Released, HasRetentions: b.retention.HasRetentions,
 		CarryDue: b.compact.CarryDue, RemovedRanges: b.retention.RemovedRanges, Pins: b.pins, MovePins: b.movePins,
 		WhyFull: func() string { return b.retention.WhyFull() + b.catchUp.WhyHeld() },
 		KeepFrom: func(wanted store.Deletion) int64 {

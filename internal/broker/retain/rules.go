@@ -122,6 +122,13 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	return rules
 }
 
+// SaveRules is the store's hook of that name. Only commits take effect before they are saved.
+func (p *Policy) SaveRules() {
+	if p.Meta.KeepsUnconsumed() {
+		_ = p.Meta.Offsets.Persist() // a disk that cannot save must still drain, and the periodic save reports the error
+	}
+}
+
 // unfinished returns the offsets from first and below end that a group has popped and not finished. Only
 // those outlast a maximum age, so the store reports the messages between them as deleted.
 func (p *Policy) unfinished(k pop.Key, first, end int64) (popped ranges) {

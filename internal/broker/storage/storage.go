@@ -36,6 +36,7 @@ type Hooks struct {
 	CompactionDue func(store.Deletion)
 
 	Rules         func() map[store.QueueID]store.Rule
+	SaveRules     func()
 	Released      func() int64
 	HasRetentions func() bool
 	CarryDue      func()
@@ -71,7 +72,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		RemovedRanges: func(store.DeletionReason, map[store.QueueID][]store.Range) {}, WhyFull: func() string { return "" },
 		Pins:     func() iter.Seq2[int64, int64] { return func(func(int64, int64) bool) {} },
 		MovePins: func(context.Context, int64) error { return nil },
-		Released: func() int64 { return 0 },
+		Released: func() int64 { return 0 }, SaveRules: func() {},
 	})
 	cfg.MergeArrivals = true
 	cfg.Arrived = func(topic string, queueID int, offset, tagsCode int64) {
@@ -89,6 +90,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 	}
 	cfg.CompactionDue = func(wanted store.Deletion) { s.hooks.Load().CompactionDue(wanted) }
 	cfg.Rules = func() map[store.QueueID]store.Rule { return s.hooks.Load().Rules() }
+	cfg.SaveRules = func() { s.hooks.Load().SaveRules() }
 	cfg.Released = func() int64 { return s.hooks.Load().Released() }
 	cfg.HasRetentions = func() bool { return s.hooks.Load().HasRetentions() }
 	cfg.CarryDue = func() { s.hooks.Load().CarryDue() }
