@@ -106,6 +106,7 @@ type Broker struct {
 
 	serving      atomic.Bool // all parts exist; requests are refused until then
 	draining     atomic.Bool
+	refusedSend  atomic.Bool // see noteRefusal
 	lastSession  atomic.Uint64
 	conns        atomic.Int64
 	unnamedConns atomic.Int64 // of conns, those of official clients
@@ -219,7 +220,7 @@ func (b *Broker) startPeriodicTasks() {
 	b.every(b.cfg.PersistInterval, b.persist)
 	b.env.Tasks.Every(b.cfg.PersistInterval, b.remoteFetcher())
 	b.env.Tasks.Every(b.cfg.ClientScan, b.expireClients)
-	b.every(b.cfg.PersistInterval, b.recordMaintainer())
+	b.every(b.cfg.PersistInterval, b.metadataMaintainer())
 	b.every(clients.UnreadInterval, b.clients.UnreadChecker())
 	b.watchDurable()
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node/metrics"
-	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -238,20 +237,6 @@ func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 		fetched, topics = now, version
 		if err := b.catchUp.VisitMasters(ctx, b.isSibling, b.remotes.Fetch); err != nil && ctx.Err() == nil {
 			b.env.Log.Debug("subscriptions of other broker groups not fetched", "err", err)
-		}
-	}
-}
-
-// recordMaintainer returns the task that maintains the subscription records.
-func (b *Broker) recordMaintainer() func(context.Context) {
-	maintain := b.progress.Maintainer()
-	return func(ctx context.Context) {
-		starting := func(src progress.Source) bool { return src.Down && src.Name != b.env.Name && !b.knowsSibling(src.Name) }
-		if slices.ContainsFunc(b.lagSources(), starting) { // its first members may be outdated, so copy nothing yet
-			return
-		}
-		if err := maintain(ctx, time.Now()); err != nil && ctx.Err() == nil {
-			b.env.Log.Error("subscriptions not persisted", "err", err, risk.Unprotected())
 		}
 	}
 }

@@ -221,8 +221,7 @@ func (b *Broker) wireSending(log *logstate.Log, deleted pop.Deleted) {
 // wireConsuming builds the handlers for consumers, and the retention that follows their offsets.
 func (b *Broker) wireConsuming(log *logstate.Log, deleted pop.Deleted, scanner *scan.Scanner) {
 	cfg := &b.cfg
-	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events, Pending: b.pendingSizes}
-	b.retention.Full = func() { b.lite.Wake() }
+	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events, Pending: b.pendingSizes, Full: b.noteRefusal}
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Events: cfg.Events,
 		Sources: b.currentSources, Paused: b.gate.Paused, Popped: b.popState.Progress, HasDurable: b.retention.StoresDurable,

@@ -11,7 +11,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
-	"github.com/pocketmq/pocketmq/store"
 )
 
 const (
@@ -19,8 +18,6 @@ const (
 	minExpiry = time.Minute
 	// maxExpiryStep limits the steps in which that time is counted. A shorter run counts nothing.
 	maxExpiryStep = 10 * time.Minute
-	// freeSpacePause limits how often a full broker rewrites its metadata.
-	freeSpacePause = 30 * time.Second
 )
 
 // absence is an uninterrupted time in which a group runs without a topic, not yet in its record.
@@ -30,36 +27,16 @@ type absence struct {
 }
 
 // Maintainer returns the periodic task that keeps a master's subscription records up to date. It
-// copies those of the other broker groups, saves the implied ones, and expires unused ones. While
-// sends are refused, it also frees the space of deleted metadata.
-func (t *Tracker) Maintainer() func(context.Context, time.Time) error {
+// copies those of the other broker groups, saves the implied ones, and expires unused ones. With
+// freesSpace, it also forgets the ended ones of deleted topics early.
+func (t *Tracker) Maintainer() func(ctx context.Context, freesSpace bool) error {
 	var absences map[subscriptionKey]absence
-	var freedAt time.Time
-	return func(ctx context.Context, now time.Time) (err error) {
-		m := maintenance{Tracker: t, now: now, before: absences, absences: make(map[subscriptionKey]absence)}
-		m.freesSpace = now.Sub(freedAt) >= freeSpacePause && t.lacksSpace()
+	return func(ctx context.Context, freesSpace bool) (err error) {
+		m := maintenance{Tracker: t, now: time.Now(), before: absences, absences: make(map[subscriptionKey]absence), freesSpace: freesSpace}
 		waitErr := t.Meta.BetweenDeletions(ctx, func() { err = m.run() }) // or it could recreate a deleted group
 		absences = m.absences
-		if m.freesSpace {
-			freedAt = now
-			t.shrinkTables()
-		}
 		t.confirmSoon()
 		return cmp.Or(waitErr, err)
-	}
-}
-
-// NoteRefusal follows a send that was refused for lack of space.
-func (t *Tracker) NoteRefusal() { t.refusedSend.Store(true) }
-
-// lacksSpace reports whether the store is full, or a send was refused since the last call.
-func (t *Tracker) lacksSpace() bool {
-	return t.refusedSend.Swap(false) || store.IsDiskFull(t.Storage.Store().Err())
-}
-
-func (t *Tracker) shrinkTables() {
-	if err := t.Meta.Shrink(); err != nil && !store.IsDiskFull(err) { // a full disk is reported anyway
-		t.Env.Log.Warn("cannot rewrite the metadata files to free space; retrying later", "err", err)
 	}
 }
 

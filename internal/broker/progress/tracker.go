@@ -3,7 +3,6 @@ package progress
 import (
 	"iter"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
@@ -46,7 +45,6 @@ type Tracker struct {
 
 	assignments assignments
 	records     recordState
-	refusedSend atomic.Bool // see NoteRefusal
 	unconfirmed unconfirmed
 }
 

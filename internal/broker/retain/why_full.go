@@ -68,7 +68,6 @@ func (p *Policy) WhyFull() string {
 			return last.text
 		}
 	}
-	p.NoteRefusal()
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
 	readers := p.keepingReaders()
@@ -271,7 +270,7 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 		recent, _ := st.UncompactedBytes(st.Positions().Dispatched, maxCountedBytes) // after an error the others suffice
 		if bytes := st.CompactedBytes() + recent - p.heldBytes(compacted); bytes > 0 {
 			what := fmt.Sprintf("compacted topics such as %s keep their latest values, and deleted keys for BrokerConfig.TombstoneRetention", longest.Topic)
-			const remedy = "delete keys (Table.Delete) and compact after that time (Admin.Compact), or delete the topic (Admin.DeleteTopic)"
+			const remedy = "delete keys (Table.Delete) and wait for that time, or delete the topic (Admin.DeleteTopic)"
 			list = append(list, holder{what, remedy, bytes})
 		}
 	}
