@@ -69,6 +69,7 @@ func (s *Store) Compact(ctx context.Context, c Compaction) error {
 	if q == nil || !q.IsCompacted() {
 		return nil
 	}
+	cm.retention.surveyor.tombstoneRetention.Store(int64(c.TombstoneRetention))
 	c.UpTo = min(c.UpTo, cm.dispatcher.dispatched.Load())
 	run, err := cm.newRun(q, c)
 	if err == nil {

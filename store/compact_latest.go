@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
@@ -15,10 +16,15 @@ import (
 const (
 	// minRescanMillis is the least time between two reads of a compacted queue for a survey.
 	minRescanMillis = 5000
-	// tombstonePassMillis is how often a full store compacts tombstones. Only a compaction starts
-	// their retention, and removes them after it.
-	tombstonePassMillis = 3_600_000
+	// The bounds of tombstonePass.
+	minTombstonePass, maxTombstonePass = time.Minute, time.Hour
 )
+
+// tombstonePass returns how often a full store compacts tombstones. Only a compaction starts
+// their retention, and removes them after it.
+func (sv *surveyor) tombstonePass() time.Duration {
+	return min(max(time.Duration(sv.tombstoneRetention.Load()), minTombstonePass), maxTombstonePass)
+}
 
 // latestRecords lists the records below an offset that a compaction would keep.
 type latestRecords struct {

@@ -156,7 +156,7 @@ func (p cleaningPlan) stretch(s *survey, reach int) int {
 	if n := s.stretchWithin(7, reach); n > 0 || p.least == 0 {
 		return n
 	}
-	return cmp.Or(s.stretchToGain(p.least, reach), s.stretchOfTombstones(p.least, nowMillis()-tombstonePassMillis, reach))
+	return cmp.Or(s.stretchToGain(p.least, reach), s.stretchOfTombstones(p.least, reach))
 }
 
 // verdict is the result of a measurement.

@@ -73,12 +73,12 @@ func (s *survey) stretchToGain(least int64, reach int) (stretch int) {
 }
 
 // stretchOfTombstones returns the number of files, at most reach, up to the last one with tombstones
-// that was full before a time. It returns 0 if they take less than least.
-func (s *survey) stretchOfTombstones(least, before int64, reach int) (stretch int) {
+// that are due for a compaction. It returns 0 if they take less than least.
+func (s *survey) stretchOfTombstones(least int64, reach int) (stretch int) {
 	var bytes int64
 	for i, file := range s.loads[:reach] {
 		bytes += file.tombstones
-		if file.tombstones > 0 && bytes >= least && s.files[i+1].Header.Created < before {
+		if file.tombstones > 0 && bytes >= least && s.files[i+1].Header.Created < s.tombstonesDue {
 			stretch = i + 1
 		}
 	}

@@ -21,6 +21,8 @@ type surveyor struct {
 	checkpointer *checkpointer
 
 	latest atomic.Pointer[map[*consumequeue.Queue]latestRecords] // see compactor.findLatest
+	// tombstoneRetention is the time.Duration of the last Compaction, or 0.
+	tombstoneRetention atomic.Int64
 
 	// mu guards what earlier surveys have read, so that a survey reads only what is new. It is taken with no other lock.
 	mu struct {
@@ -282,6 +284,7 @@ func (qc *queueCount) preferUnswept(e need, first int64) error {
 
 // addCompacted adds the compacted queues. For space, that includes the records that await their compaction.
 func (c *counting) addCompacted(why DeletionReason) error {
+	c.tombstonesDue = nowMillis() - c.tombstonePass().Milliseconds()
 	for _, q := range c.dispatcher.compactedQueues() {
 		if why != DeletedForSpace {
 			q.EachSurvivor(0, c.log.Written(), (&queueCount{counting: c, q: q}).addSurvivor)
@@ -375,6 +378,8 @@ type survey struct {
 
 	compacted  bool // it has counted compacted queues for space
 	unreadKeys bool // some of their records may supersede others
+	// tombstonesDue is the time in Unix milliseconds before which a file must have been full to compact its tombstones.
+	tombstonesDue int64
 }
 
 // fileLoad is the live part of a log file.

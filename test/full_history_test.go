@@ -164,6 +164,9 @@ func (h *fullHistory) start() {
 	if h.mix.Discards {
 		broker.TransactionMaxChecks = 2
 	}
+	if expiresTombstones := h.rec.Seed%5 < 2; expiresTombstones {
+		broker.TombstoneRetention = time.Second
+	}
 	var maxAges map[string]time.Duration
 	if h.mix.MaxAge > 0 {
 		maxAges = map[string]time.Duration{"T": h.mix.MaxAge}

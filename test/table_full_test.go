@@ -51,7 +51,11 @@ func TestAFullBrokerFreesSupersededAndDeletedValues(t *testing.T) {
 	})
 }
 
-// Its keys are so long that the tombstones are as large as the values.
+// longKeyed returns a value or a tombstone of table KV. Its key is so long that both have about the same size.
+func longKeyed(key int, deletes bool) *pocketmq.Message {
+	return &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprintf("%020000d", key)}, ShardingKey: fmt.Sprint(key), Body: []byte("-"), Tombstone: deletes}
+}
+
 func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
 	skipUnlessLong(t)
 	bubble(t, func(t *testing.T) {
@@ -69,8 +73,7 @@ func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
 			p = producer(t, c, pocketmq.ProducerConfig{})
 		}
 		write := func(key int, deletes bool) error {
-			m := &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprintf("%020000d", key)}, ShardingKey: fmt.Sprint(key), Body: []byte("-"), Tombstone: deletes}
-			return second(p.Send(t.Context(), m))
+			return second(p.Send(t.Context(), longKeyed(key, deletes)))
 		}
 		startAfter(0)
 		defer func() { require.NoError(t, c.Close()) }()
@@ -91,6 +94,30 @@ func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
 		require.ErrorContains(t, write(0, false), "TombstoneRetention")
 		startAfter(25 * time.Hour)
 		requireWithin(t, 5*time.Minute, "expired tombstones fill the broker", func() error { return write(0, false) })
+	})
+}
+
+func TestAFullBrokerHonoursAShortTombstoneRetention(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{
+			Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, CompactedTopics: map[string]int{"KV": 1},
+			Groups: pair(0, pocketmq.BrokerConfig{TombstoneRetention: time.Second}),
+		})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		write := func(key int, deletes bool) error {
+			return second(p.Send(t.Context(), longKeyed(key, deletes)))
+		}
+		keys := 0
+		for !errors.Is(write(keys, false), pocketmq.ErrDiskFull) {
+			keys++
+			require.Less(t, keys, 1000)
+		}
+		for key := range keys {
+			requireWithin(t, time.Minute, "a deletion is refused", func() error { return write(key, true) })
+		}
+		for key := range keys * 3 / 4 {
+			requireWithin(t, 3*time.Minute, "expired tombstones fill the broker", func() error { return write(keys+key, false) })
+		}
 	})
 }
 

@@ -24,7 +24,6 @@ func ReplaceGoNames(text string) string {
 		{"consume it without LiteTopics", "consume it with an ordinary consumer"},
 		{"Admin.ResendAndDeleteDeadLetters", "pocketmq group resend --delete"},
 		{"delete keys (Table.Delete)", "send tombstones for some keys"},
-		{" and compact after that time (Admin.Compact)", ""}, // it has no command
 		{"Admin.DeleteDeadLetters", "pocketmq group delete-dead-letters"},
 		{"Admin.SkipBacklog", "pocketmq group reset --to last"},
 		{"Admin.OpenTransactions", "pocketmq query transactions"},
