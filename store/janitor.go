@@ -78,8 +78,8 @@ func (j *janitor) watching() bool {
 // runJobs runs the janitor's jobs. Each returns at once if it has nothing to do, logs its own errors, and leaves the
 // rest to a later call. ticked means that periodic work is due.
 func (j *janitor) runJobs(ticked, checkpointDue bool) {
-	staysTight := ticked && j.guard.tight.Load() // no append may follow the change of the owner's files
-	j.guard.keepReserve(checkpointDue || staysTight)
+	staysNear := ticked && j.guard.near.Load() // no append may follow the change of the owner's files
+	j.guard.keepReserve(checkpointDue || staysNear)
 	j.appender.prepareFile()
 	j.rollDerived()
 	j.dispatcher.writeIndex()

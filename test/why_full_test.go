@@ -225,13 +225,18 @@ func TestDeletedGroupsFreeTheirSpace(t *testing.T) {
 		for i := range groups {
 			require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), group(i), "U"))
 		}
-		time.Sleep(time.Minute)
-		for i := range groups {
-			require.NoError(t, r.c.Admin().DeleteGroup(t.Context(), group(i)))
+		for i := range groups - 1 {
+			require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), group(i), "U"))
 		}
 		time.Sleep(time.Minute)
 		large := pocketmq.Message{Topic: "T", Body: make([]byte, 700<<10)}
 		_, _ = rand.Read(large.Body)
+		assert.ErrorContains(t, second(r.p.Send(t.Context(), new(large))), "and 1 subscriptions: delete", "the last one is not the cause")
+
+		for i := range groups {
+			require.NoError(t, r.c.Admin().DeleteGroup(t.Context(), group(i)))
+		}
+		time.Sleep(time.Minute)
 		for began := time.Now(); second(r.p.Send(t.Context(), new(large))) != nil; time.Sleep(time.Second) {
 			require.Less(t, time.Since(began), time.Minute)
 		}
