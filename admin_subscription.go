@@ -57,7 +57,9 @@ func (a *Admin) CreateSubscription(ctx context.Context, group, topic string) err
 	return a.setSubscription(ctx, "create", group, topic, protocol.SubscriptionDeclared)
 }
 
-// DeleteSubscription gives up a group's backlog in a topic: retention deletes it without a report.
+// DeleteSubscription gives up a group's backlog in a topic, including its popped messages: retention deletes
+// it without a report. The retries of pulled messages stay until DeleteGroup.
+//
 // The offsets stay, and the group's next consumer of the topic begins the subscription again. So do
 // a consumer that is still assigned one of its queues, commits that a returning slave hands over, and
 // the restart of a broker whose config declares it. Deleting a missing subscription succeeds.

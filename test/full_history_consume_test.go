@@ -97,6 +97,32 @@ func (h *fullHistory) toggleGroup() {
 	}
 }
 
+// retiredGroup is the group of retireGroup. It has no model.
+const retiredGroup = "retired"
+
+// retireGroup fills the broker with the retries of a further group, and then gives up its backlog.
+func (h *fullHistory) retireGroup() {
+	if lacksDisk := h.taken.Load() > 0; lacksDisk { // the calls could not be saved
+		return
+	}
+	ctx, admin := h.t.Context(), h.c.Admin()
+	deletions := map[string]func() error{
+		"DeleteGroup":               func() error { return admin.DeleteGroup(ctx, retiredGroup) },
+		"DeleteGroupKeepingOffsets": func() error { return admin.DeleteGroupKeepingOffsets(ctx, retiredGroup) },
+	}
+	pops := h.rng.IntN(3) > 0
+	if pops { // a pulling group keeps its retries until it is deleted
+		deletions["DeleteSubscription"] = func() error { return admin.DeleteSubscription(ctx, retiredGroup, "T") }
+	}
+	call := pick(h.rng, slices.Sorted(maps.Keys(deletions)))
+	h.rec.Op("retire a failing group with %s, Pop: %v", call, pops)
+	co := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: retiredGroup, Pop: pops, Subscriptions: all("T"), Handler: retryTomorrow})
+	h.sendUntilRefused()
+	h.sleep(5 * time.Second)
+	_ = co.Close() // a full broker may not take its last outcomes
+	require.NoError(h.t, deletions[call]())
+}
+
 // allowRepeats notes that the messages which some groups have seen may be delivered again.
 func (h *fullHistory) allowRepeats(groups ...*fullGroup) {
 	h.mu.Lock()

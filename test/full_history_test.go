@@ -143,6 +143,9 @@ func (h *fullHistory) drawOperations() (operations []func()) {
 	if h.rng.IntN(3) == 0 {
 		operations = append(operations, h.exhaustDisk)
 	}
+	if h.rng.IntN(4) == 0 {
+		operations = append(operations, h.retireGroup)
+	}
 	for range h.rng.IntN(3) {
 		operations = append(operations, pick(h.rng, more))
 	}
@@ -208,10 +211,11 @@ func (h *fullHistory) onEvent(e pocketmq.Event) {
 		}
 	case pocketmq.UnconsumedDeleted:
 		i := slices.IndexFunc(h.groups, func(g *fullGroup) bool { return g.name == e.Group })
-		mayExpire := h.mix.MaxAge > 0 && i >= 0 && !message.HoldsCopies(e.Topic)
-		if mayExpire {
+		mayExpire := h.mix.MaxAge > 0 && !message.HoldsCopies(e.Topic)
+		switch {
+		case mayExpire && i >= 0:
 			h.groups[i].expired += int(e.Messages)
-		} else {
+		case !mayExpire || e.Group != retiredGroup:
 			h.violateLocked("messages are lost: %+v", e)
 		}
 	}

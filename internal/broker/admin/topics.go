@@ -75,7 +75,7 @@ func (h *Handlers) putTopics(configs ...protocol.TopicConfig) error {
 // may be stored after the deletion, as the first message of a new topic of that name.
 func (h *Handlers) deleteTopic(ctx context.Context, _ *node.Session, q *protocol.DeleteTopicRequest) (*protocol.DeleteTopicResponse, error) {
 	st := h.Storage.Store()
-	if err := st.Err(); err != nil && !(h.Meta.KeepsUnconsumed() && errors.Is(err, store.ErrDiskFull)) { // deleting is how kept messages are freed
+	if err := st.Err(); err != nil && !errors.Is(err, store.ErrDiskFull) { // deleting is how kept and waiting messages are freed
 		return nil, h.Storage.WriteError(err)
 	}
 	delays := h.Delays()

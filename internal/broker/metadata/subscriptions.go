@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -13,6 +14,14 @@ import (
 func (m *Metadata) Records(group string) groups.Records {
 	c, _ := m.Groups.Get(group)
 	return c.Records
+}
+
+// HasGivenUp reports whether a group was deleted, or its subscription that covers a topic or lite topic.
+// Its offsets and its state of POP may remain, but keep no message.
+func (m *Metadata) HasGivenUp(group, topic string) bool {
+	topic = lite.Topic(topic).Owner()
+	_, exists := m.Groups.Get(group)
+	return groups.Recordable(group, topic) && (!exists || m.Records(group).Of(topic).State == protocol.SubscriptionDeleted)
 }
 
 // SaveRecords makes a group's records durable after LogChanges. For a large group the log may suffice.

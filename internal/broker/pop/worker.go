@@ -171,8 +171,8 @@ func (w *worker) deadLetter(k Key) error {
 
 // sweep releases the log. It closes the entries that a pull consumer has finished or whose
 // messages retention has deleted. It writes an entry in the wanted files again if its message may
-// outlive them, or if no consumer pops it any more: retention then decides and reports. It forgets
-// the queues without entries whose last pop is at or before idleUpTo, once their offsets
+// outlive them, if its backlog was given up, or if no consumer pops it any more: retention then decides and
+// reports. It forgets the queues without entries whose last pop is at or before idleUpTo, once their offsets
 // are safe in the offset table.
 func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 	meta, abandoned := w.Log.Meta, time.Now().Add(-sweepInterval)
@@ -196,11 +196,11 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 			c.floor = floor
 		}
 		topic, _ := meta.Topics.Get(k.Topic)
-		compacted := topics.IsCompacted(topic.Attributes)
+		leavesFile := carries || topics.IsCompacted(topic.Attributes) || meta.HasGivenUp(k.Group, k.Topic)
 		for e := range q.all() {
 			switch {
 			case e.pin > wanted.Last || e.offset < c.floor:
-			case compacted || carries || !e.final() && e.deadline <= abandoned.UnixMilli():
+			case leavesFile || !e.final() && e.deadline <= abandoned.UnixMilli():
 				e.pin = 0
 				c.next, c.attempt, c.leased = q.next, q.attempt, append(c.leased, e)
 			}

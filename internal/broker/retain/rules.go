@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -88,7 +89,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		add(q, rule)
 	}
-	popped := p.Pops.InUse()
+	popped := p.poppedInUse()
 	if p.Meta.KeepsUnconsumed() {
 		for r := range p.readers() {
 			k := pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}
@@ -120,6 +121,13 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		add(q, rule)
 	}
 	return rules
+}
+
+// poppedInUse is pop.State.InUse without the backlogs that were given up.
+func (p *Policy) poppedInUse() map[pop.Key]int64 {
+	popped := p.Pops.InUse()
+	maps.DeleteFunc(popped, func(k pop.Key, _ int64) bool { return p.Meta.HasGivenUp(k.Group, k.Topic) })
+	return popped
 }
 
 // SaveRules is the store's hook of that name. Only commits take effect before they are saved.

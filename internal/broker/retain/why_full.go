@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -48,7 +50,10 @@ type holder struct {
 	bytes        int64 // an estimate of its part of the limit: what is written, and what is reserved for copies
 }
 
-const deadLetterRemedy = "resend or delete them (Admin.ResendAndDeleteDeadLetters, Admin.DeleteDeadLetters)"
+const (
+	deadLetterRemedy = "resend or delete them (Admin.ResendAndDeleteDeadLetters, Admin.DeleteDeadLetters)"
+	poppedRemedy     = "finish their retries, or skip them (Admin.SkipBacklog)"
+)
 
 func (h holder) String() string {
 	return fmt.Sprintf("; %s: %s to free at most about %d KiB of used and reserved space", h.what, h.remedy, max(h.bytes>>10, 1))
@@ -71,7 +76,8 @@ func (p *Policy) WhyFull() string {
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
 	readers := p.keepingReaders()
-	all := slices.Concat(p.backlogHolders(readers), p.lightHolders(readers), p.pendingHolders(), p.queueHolders(readers), p.settingsHolders())
+	all := slices.Concat(p.backlogHolders(readers), p.poppedHolders(readers), p.lightHolders(readers),
+		p.pendingHolders(), p.queueHolders(readers), p.settingsHolders())
 	if len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
@@ -141,6 +147,26 @@ func (p *Policy) backlogHolders(readers []reader) (list []holder) {
 	return list
 }
 
+// poppedHolders returns the popped messages that stay although no reader keeps them, by group and topic.
+func (p *Policy) poppedHolders(readers []reader) (list []holder) {
+	popped := p.poppedInUse()
+	for _, r := range readers {
+		delete(popped, pop.Key{Group: r.finisher(), Topic: r.queue.Topic, Queue: r.queue.ID})
+	}
+	messages, bytes := make(map[Backlog]int64), make(map[Backlog]int64)
+	for k, first := range popped {
+		key := Backlog{Group: k.Group, Topic: lite.Topic(k.Topic).Owner()}
+		n := int64(len(p.Pops.Unfinished(k, first, math.MaxInt64)))
+		messages[key] += n
+		bytes[key] += n * p.meanSize(store.QueueID{Topic: k.Topic, ID: k.Queue}, first)
+	}
+	for key, n := range messages {
+		what := fmt.Sprintf("the broker holds %d popped messages of topic %s for consumer group %s", n, key.Topic, key.Group)
+		list = append(list, holder{what, poppedRemedy, bytes[key]})
+	}
+	return list
+}
+
 // lightHolders returns the backlogs of all light queues as one holder, because they share their messages.
 func (p *Policy) lightHolders(readers []reader) []holder {
 	var messages, bytes int64
@@ -194,7 +220,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
 	switch {
 	case isOverAge:
 		what = "popped " + what
-		remedy = "finish their retries, or skip them (Admin.SkipBacklog)"
+		remedy = poppedRemedy
 	case p.Meta.Mark.Any() && p.Meta.MaxAge(b.Topic) > 0 && !message.HoldsCopies(b.Topic):
 		what = fmt.Sprintf("messages of topic %s for its maximum age", b.Topic)
 		remedy = "wait, or lower that age"
@@ -301,7 +327,7 @@ func (p *Policy) settingsHolders() []holder {
 		return nil
 	}
 	what := fmt.Sprintf("the broker holds the settings of %d topics, %d consumer groups and %d subscriptions", len(topics), len(groups), subscriptions)
-	if 2*most > subscriptions {
+	if hasMostEntries := 2*most > subscriptions && most > len(groups); hasMostEntries {
 		what += ", most of them of consumer group " + largest
 	}
 	return []holder{{what, "delete those that are no longer used (Admin.DeleteSubscription, Admin.DeleteGroup, Admin.DeleteTopic)", bytes}}
