@@ -61,7 +61,7 @@ type load struct {
 	// resumes is the debt that resuming the discarded transactions adds. It causes no deficit,
 	// because it includes those that are resumed but not yet consumed.
 	resumes int64
-	// consumed is the debt that an offset reset can add. Deleting the consumed records ends it.
+	// consumed is the debt that an offset reset or a subscription can add. Deleting the consumed records ends it.
 	consumed int64
 	waiting  bool // some of the live records have yet to enter their queues
 }
@@ -173,7 +173,7 @@ func (l limit) floors(ld load, room int64) floors {
 	f := l.floorsInRoom(ld, sh, room)
 	f.room = room
 	beyondShares := max(room+min(ld.outcomes, sh.outcomes)-sh.total(), 0)
-	f.outcome += min(ld.resumes, beyondShares)
+	f.outcome += min(ld.resumes+ld.consumed, beyondShares)
 	missing := l.missing(ld)
 	f.replacement, f.postponement = f.delivery, f.delivery
 	f.resumable = l.unit()/4 - missing - max(sh.outcomes-ld.outcomes, 0)

@@ -82,7 +82,7 @@ type counting struct {
 	lightBytes  int64    // of the originals that light queues have yet to copy
 }
 
-// count surveys the log for a deletion for a reason. It counts the consumed records of the light queues that rules hold.
+// count surveys the log for a deletion for a reason. It counts the records of lite topics that the rules do not hold.
 func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why DeletionReason) (*survey, error) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
@@ -127,18 +127,17 @@ func (c *counting) noteFanOut() {
 	}
 }
 
-// addConsumed adds what the consumed records of lite topics would cost if an offset reset held them again.
+// addConsumed adds what the records of lite topics that no rule holds would cost if an offset reset or a subscription did.
 func (c *counting) addConsumed(rules map[QueueID]Rule) error {
-	for id, rule := range rules {
-		if !rule.Hold || !lite.IsQueue(id.Topic) {
-			continue
-		}
-		q := c.queues.Get(consumequeue.Key(id))
-		if q == nil {
+	if !c.cfg.keeps() {
+		return nil
+	}
+	for _, q := range c.queues.All() {
+		if !lite.IsQueue(q.Key.Topic) {
 			continue
 		}
 		part, stored := q.SparseFrom(0, 0)
-		err := c.eachRun(runKey{q: q, consumed: true}, part.End, min(rule.From, stored.Max), func(r run) {
+		err := c.eachRun(runKey{q: q, consumed: true}, part.End, min(rules[QueueID(q.Key)].heldFrom(), stored.Max), func(r run) {
 			c.fileOf(r.position).consumed += r.copies.total() + (r.end-r.first)*firstCopyBytes
 		})
 		if err = c.queues.UnlessDropped(q, err); err != nil {

@@ -205,3 +205,41 @@ func TestACrashAfterCommitsCausesNoDeficit(t *testing.T) {
 		assert.NotContains(t, r.log.String(), uncleanableWarning)
 	})
 }
+
+// Its lite topics still hold the messages that another group keeps.
+func TestALiteGroupThatReturnsCausesNoDeficit(t *testing.T) {
+	eachInBubble(t, map[string]bool{"sends take the room": false, "retries take the room": true}, func(t *testing.T, failsFirst bool) {
+		r := newDeficitRig(t)
+		fill := func() {
+			for i, refused := 0, 0; refused < 3; i++ {
+				_, err := r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: fmt.Sprint("name", i%30), Body: make([]byte, 16<<10)})
+				if err != nil {
+					require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+					refused++
+					time.Sleep(5 * time.Second)
+				}
+			}
+		}
+		fail := func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, 5*time.Minute) }
+		lite := pocketmq.ConsumerConfig{Group: "lite", LiteTopics: true, Subscriptions: all("T"), Handler: fail}
+		audit := pocketmq.ConsumerConfig{Group: "audit", Subscriptions: all("T"), Handler: fail}
+		require.NoError(t, consumer(t, r.c, audit).Close())
+		require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "stopped", "T"))
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "stopped", "T")) // it reads the parent's own queues
+		co := consumer(t, r.c, lite)
+		fill()
+		require.NoError(t, co.Close())
+		require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), "lite", "T"))
+		time.Sleep(time.Minute)
+		if failsFirst {
+			consumer(t, r.c, audit)
+			time.Sleep(time.Minute)
+		} else {
+			fill()
+		}
+
+		consumer(t, r.c, lite)
+		time.Sleep(time.Minute)
+		assert.NotContains(t, r.log.String(), uncleanableWarning)
+	})
+}
