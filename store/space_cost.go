@@ -42,6 +42,8 @@ type cost struct {
 	fanOut  int64 // the most times its size that one of them adds later; see fanOutOf
 	// keys is the index entries beyond those in indexedBytes. They are written after the batch is dispatched.
 	keys int64
+	// keyDensity is the most bytes of key index per byte of one of its records.
+	keyDensity float64
 	// resumes marks a resumed transaction. Its original stays until a consumer has finished it.
 	resumes bool
 }
@@ -57,6 +59,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 			k.bytes += indexedBytes
 		}
 		k.keys += int64(max(r.keys-2, 0)) * storedKeyBytes
+		k.keyDensity = max(k.keyDensity, float64(r.keys)*keyBytes/float64(size))
 		k.fanOut = max(k.fanOut, int64(r.light))
 		record := message.View(b.buf[r.at : r.at+r.size])
 		waits := r.state && r.silent || b.topic == message.ScheduleTopic

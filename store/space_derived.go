@@ -16,6 +16,12 @@ func (s *survey) withKeys(bytes int64) int64 {
 	return bytes + scaled(bytes, max(s.keyDensity-usualKeyDensity, 0))
 }
 
+// withMostKeys is withKeys for records that may have more keys than the average.
+func (s *survey) withMostKeys(bytes int64) int64 {
+	keys := min(scaled(bytes, s.peakKeyDensity-usualKeyDensity), s.indexBytes)
+	return max(bytes+keys, s.withKeys(bytes))
+}
+
 // addDerivedFiles adds the most by which they grow while the live records are moved.
 func (c *counting) addDerivedFiles() {
 	if c.records > 0 {
@@ -23,6 +29,7 @@ func (c *counting) addDerivedFiles() {
 	}
 	if c.cfg.keeps() && (c.records > 0 || c.waiting) {
 		size := c.index.Size()
+		c.indexBytes = size.Total
 		c.keyDensity = float64(size.Total) / float64(max(c.log.Size(), c.cfg.FileSize))
 		c.owed += c.indexGrowth(size) + c.extentGrowth()
 	}

@@ -24,6 +24,8 @@ type ledger struct {
 		fanOut  int64 // the largest of any cost or survey
 		largest int64 // of the kept records that the last survey has counted, or that followed it
 		refusal refusal
+		// keyDensity is the largest of any cost.
+		keyDensity float64
 	}
 }
 
@@ -117,6 +119,7 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	last := &l.mu.unseen[len(l.mu.unseen)-1]
 	last.add(admitted{cost: k, largestBatch: k.keptBytes(), end: end})
 	l.mu.fanOut = max(l.mu.fanOut, k.fanOut)
+	l.mu.keyDensity = max(l.mu.keyDensity, k.keyDensity)
 	l.mu.largest = max(l.mu.largest, k.largest)
 	if p == ForCleaning {
 		l.mu.step.wrote(k.bytes)
@@ -335,10 +338,11 @@ func (l *ledger) beginStep(s *survey, n int) (files int, sum fileLoad) {
 	for _, lim := range state.limits { // appends may have used what the plan has found spare
 		budget = min(budget, max(lim.free-unseen, lim.shares(state.load).cleaning)-lim.unit()/2)
 	}
+	s.peakKeyDensity = l.mu.keyDensity
 	files, sum = s.step(n, budget)
 	step := &l.mu.step
 	step.end = s.files[files].Base
-	step.unwritten = s.withKeys(sum.copies.total())
+	step.unwritten = s.withMostKeys(sum.copies.total())
 	step.credit = max(max(budget, state.load.step)-step.borrowed, 0)
 	return files, sum
 }
@@ -361,6 +365,7 @@ func (l *ledger) endStep() {
 type demands struct {
 	borrowed, stepEnd int64 // see cleaningStep
 	fanOut            int64
+	keyDensity        float64
 	refused           int64 // refusal.extra, or 0
 }
 
@@ -368,7 +373,7 @@ func (l *ledger) demands(fanOut int64) demands {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.fanOut = max(l.mu.fanOut, fanOut)
-	d := demands{borrowed: l.mu.step.borrowed, stepEnd: l.mu.step.end, fanOut: l.mu.fanOut}
+	d := demands{borrowed: l.mu.step.borrowed, stepEnd: l.mu.step.end, fanOut: l.mu.fanOut, keyDensity: l.mu.keyDensity}
 	if nowMillis()-l.mu.refusal.at <= refusalMillis {
 		d.refused = l.mu.refusal.extra
 	}

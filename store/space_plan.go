@@ -32,7 +32,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 	peak := slices.Max(growth)
 	ld := load{
 		debt: peak + s.owed, largest: s.largest, gain: s.withKeys(peak - slices.Max(growth[reach:])),
-		outcomes: s.outcomes, postponed: s.postponed, pinnedState: s.pinnedState, resumes: s.resumes, waiting: s.waiting,
+		outcomes: s.withMostKeys(s.outcomes), postponed: s.postponed, pinnedState: s.pinnedState, resumes: s.resumes, waiting: s.waiting,
 	}
 	var newFiles int64
 	for i, file := range s.loads {
@@ -46,7 +46,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 	if ld.live > 0 {
 		ld.step = max(ld.step, min(cfg.stepBytes(ld.live, ld.largest), ld.live+fileOverhead))
 	}
-	ld.step = s.withKeys(ld.step)
+	ld.step = s.withMostKeys(ld.step)
 	return ld
 }
 
@@ -104,7 +104,7 @@ func (s *survey) stretchWithin(eighths int64, reach int) (stretch int) {
 // too: it may await a sweep, and the next file may need its space.
 func (s *survey) step(n int, budget int64) (files int, sum fileLoad) {
 	for _, file := range s.loads[:n] {
-		if files > 0 && s.withKeys(sum.copies.total()+file.copies.total()) > budget {
+		if files > 0 && s.withMostKeys(sum.copies.total()+file.copies.total()) > budget {
 			break
 		}
 		files++

@@ -374,6 +374,9 @@ type survey struct {
 	waiting     bool       // see load
 	fanOut      int64      // about the largest of a live record; see cost
 	keyDensity  float64    // bytes of key index per byte of log
+	indexBytes  int64      // of the key index
+	// peakKeyDensity is the largest cost.keyDensity of this run. The ledger supplies it.
+	peakKeyDensity float64
 
 	compacted  bool // it has counted compacted queues for space
 	unreadKeys bool // some of their records may supersede others
