@@ -197,7 +197,8 @@ func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 }
 
 // DeleteGroupKeepingOffsets is DeleteGroup, except that a new consumer group of the same name resumes
-// at the old offsets. Java: deleteSubscriptionGroup without removeOffset.
+// at the old offsets, and waits for the retries of popped messages that are still stored.
+// Java: deleteSubscriptionGroup without removeOffset.
 func (a *Admin) DeleteGroupKeepingOffsets(ctx context.Context, group string) error {
 	if err := a.requireGroup(ctx, group); err != nil {
 		return err

@@ -58,7 +58,8 @@ func (a *Admin) CreateSubscription(ctx context.Context, group, topic string) err
 }
 
 // DeleteSubscription gives up a group's backlog in a topic, including its popped messages: retention deletes
-// it without a report. The retries of pulled messages stay until DeleteGroup.
+// it without a report. The retries of pulled messages stay until DeleteGroup. A durable topic without
+// another subscription keeps all its messages.
 //
 // The offsets stay, and the group's next consumer of the topic begins the subscription again. So do
 // a consumer that is still assigned one of its queues, commits that a returning slave hands over, and

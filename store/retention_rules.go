@@ -28,6 +28,9 @@ type Rule struct {
 	// records between them follow the retention, and leave gaps too.
 	// It has no effect on a compacted queue.
 	Within []Range
+	// NewReaders is the number of readers of a held light queue for which the owner has yet to store
+	// an offset. Sends leave the room for those offsets.
+	NewReaders int
 }
 
 func (r Rule) heldFrom() int64 {

@@ -29,9 +29,10 @@ const (
 	waitingBytes = 64
 	// waitingStateBytes is the entry of a pinned record in its owner's snapshot, and in the file that replaces that.
 	waitingStateBytes = 2 * 42
-	// A consumer of a light queue adds its name and offset to this many of the owner's files.
-	offsetFiles = 4
-	offsetBytes = 32
+	// A consumer of a light queue adds its name and offset to this many places: four for the owner's
+	// files and their reserve, and three for the state of its pops in the log and the snapshots.
+	offsetPlaces = 7
+	offsetBytes  = 32
 )
 
 // cost is the space that a batch needs.
@@ -40,6 +41,8 @@ type cost struct {
 	later   int64 // in addition, while it is kept
 	largest int64 // of its records; 0 if they are not kept
 	fanOut  int64 // the most times its size that one of them adds later; see fanOutOf
+	// perReader is the part of later that each further reader of its light queues adds again.
+	perReader int64
 	// keys is the index entries beyond those in indexedBytes. They are written after the batch is dispatched.
 	keys int64
 	// keyDensity is the most bytes of key index per byte of one of its records.
@@ -80,6 +83,9 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 			k.later += firstCopyBytes
 		}
 		k.largest = max(k.largest, size)
+		if waits || r.light > 0 {
+			k.perReader += readerCost(lightQueuesOf(record))
+		}
 	}
 	return k
 }
@@ -125,6 +131,16 @@ func (c *Config) lightCost(names []byte, size int, keys int64) (total int64) {
 		if len(name) > 0 {
 			total += c.storedBytes(int64(size+copyFixed+lightOffsetsRoom(1))) + survivorBytes + keys
 			total += c.sweepOf(len(name)).total() + queueBytes(len(name), 1) + consumerBytes(len(name))
+		}
+	}
+	return total
+}
+
+// readerCost returns the consumerBytes of some light queues.
+func readerCost(names []byte) (total int64) {
+	for name := range bytes.SplitSeq(names, []byte{','}) {
+		if len(name) > 0 {
+			total += consumerBytes(len(name))
 		}
 	}
 	return total
@@ -185,8 +201,8 @@ func queueBytes(topicLength int, records int64) int64 {
 	return fixed + int64(topicLength) + min(records, consumequeue.BlockUnits)*consumequeue.UnitSize
 }
 
-// consumerBytes returns what the first consumer of a light queue adds to the owner's files.
-func consumerBytes(nameLength int) int64 { return offsetFiles * int64(nameLength+offsetBytes) }
+// consumerBytes returns what a consumer of a light queue adds to the directory.
+func consumerBytes(nameLength int) int64 { return offsetPlaces * int64(nameLength+offsetBytes) }
 
 // stepBytes returns the cost of a step of the cleaner, for a file that is yet to be written. Its
 // last batch may overfill it.

@@ -18,6 +18,9 @@ const maxLargestRecord = 64 << 20
 // thus counts them before the log takes about a hundredth of the space.
 const unknownFanOut = 64
 
+// unknownReaders is the Rule.NewReaders that worstLoad assumes for each light queue, with a name of 64 bytes.
+const unknownReaders = 16
+
 // Values of diskGuard.earlier: what is known about the kept records of earlier runs.
 const (
 	earlierCounted   int32 = iota // or there are none
@@ -87,6 +90,7 @@ func (g *diskGuard) worstLoad(d demands) load {
 	if g.queues.Light() > 0 || d.fanOut > 0 {
 		worst.debt += max(d.fanOut, 1) * (size + size/4 + index.Total + 2*worst.debt)
 	}
+	worst.debt += int64(g.queues.Light()) * unknownReaders * consumerBytes(64)
 	return worst
 }
 

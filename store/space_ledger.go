@@ -108,6 +108,7 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	if l.mu.state == nil {
 		return nil
 	}
+	k.later += k.perReader * max(l.mu.state.load.newReaders-1, 0)
 	checked := k // a share is only certain to hold the records, without their keys
 	k.bytes += k.keys
 	if p == ForMessage {

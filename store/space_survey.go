@@ -93,6 +93,10 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 			return nil, err
 		}
 	}
+	for id, rule := range rules {
+		c.owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
+		c.newReaders = max(c.newReaders, int64(rule.NewReaders))
+	}
 	if err := c.addConsumed(rules); err != nil {
 		return nil, err
 	}
@@ -222,9 +226,6 @@ func (c *counting) addQueue(e need) error {
 		}
 	}
 	c.checkpoint += queueBytes(len(e.q.Key.Topic), stored.Max)
-	if isLight(e.q.Key) && e.from == 0 {
-		c.owed += consumerBytes(len(e.q.Key.Topic))
-	}
 	return qc.preferUnswept(e, first)
 }
 
@@ -371,6 +372,7 @@ type survey struct {
 	pinnedState int64      // see load
 	postponed   int64      // see load
 	resumes     int64      // see load
+	newReaders  int64      // see load
 	waiting     bool       // see load
 	fanOut      int64      // about the largest of a live record; see cost
 	keyDensity  float64    // bytes of key index per byte of log

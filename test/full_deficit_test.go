@@ -243,3 +243,26 @@ func TestALiteGroupThatReturnsCausesNoDeficit(t *testing.T) {
 		assert.NotContains(t, r.log.String(), uncleanableWarning)
 	})
 }
+
+// Each group stores an offset for each lite topic, and the state of its pops.
+func TestManyGroupsOfManyLiteTopicsStayWithinTheLimit(t *testing.T) {
+	succeed := func(context.Context, []*pocketmq.MessageExt) error { return nil }
+	eachInBubble(t, map[string]func(context.Context, []*pocketmq.MessageExt) error{"they succeed": succeed, "they fail": retryTomorrow},
+		func(t *testing.T, handler func(context.Context, []*pocketmq.MessageExt) error) {
+			groups := []string{"a", "b", "c", "d", "e", "f"}
+			cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{})}
+			cfg.Subscriptions = map[string][]string{"stopped": {"T"}}
+			for _, group := range groups {
+				cfg.Subscriptions[group] = []string{"T"}
+			}
+			r := newLimitRig(t, cfg)
+			for i := 0; second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: fmt.Sprintf("%060d", i), Body: []byte("x")})) == nil; i++ {
+				time.Sleep(time.Millisecond)
+			}
+			for _, group := range groups {
+				consumer(t, r.c, pocketmq.ConsumerConfig{Group: group, LiteTopics: true, Subscriptions: all("T"), Handler: handler})
+			}
+			time.Sleep(25 * time.Second)
+			r.withinLimit()
+		})
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -80,6 +81,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		slices.Sort(hold.Needed)
 		hold.Retention, hold.Hold, hold.Needed = rule.Retention, true, slices.Compact(hold.Needed)
+		hold.NewReaders = rule.NewReaders
 		rules[q] = hold
 	}
 	hold := func(group string, q store.QueueID, from int64, within ranges) {
@@ -103,6 +105,11 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 			default:
 				hold(r.finisher(), r.queue, r.next, r.within)
 			}
+			if p.isNewInLightQueue(r) {
+				rule := rules[r.queue]
+				rule.NewReaders++
+				rules[r.queue] = rule
+			}
 		}
 	}
 	for k, from := range popped {
@@ -121,6 +128,15 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		add(q, rule)
 	}
 	return rules
+}
+
+// isNewInLightQueue reports whether a reader keeps messages of a light queue in which it has no offset yet.
+func (p *Policy) isNewInLightQueue(r reader) bool {
+	if r.expired || r.lag == 0 || r.next > 0 || !message.IsLightQueue(r.queue.Topic) {
+		return false
+	}
+	_, hasOffset := p.Meta.Offsets.Query(r.group, r.queue.Topic, r.queue.ID)
+	return !hasOffset
 }
 
 // poppedInUse is pop.State.InUse without the backlogs that were given up.
