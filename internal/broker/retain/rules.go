@@ -146,7 +146,7 @@ func (p *Policy) poppedInUse() map[pop.Key]int64 {
 	return popped
 }
 
-// SaveRules is the store's hook of that name. Only commits take effect before they are saved.
+// SaveRules is the store's hook of that name. Commits release messages before the periodic task saves them.
 func (p *Policy) SaveRules() {
 	if p.Meta.KeepsUnconsumed() {
 		_ = p.Meta.Offsets.Persist() // a disk that cannot save must still drain, and the periodic save reports the error
