@@ -130,10 +130,10 @@ func (c *Config) lightCost(names []byte, size int, keys int64) (total int64) {
 	for name := range bytes.SplitSeq(names, []byte{','}) {
 		if len(name) > 0 {
 			total += c.storedBytes(int64(size+copyFixed+lightOffsetsRoom(1))) + survivorBytes + keys
-			total += c.sweepOf(len(name)).total() + queueBytes(len(name), 1) + consumerBytes(len(name))
+			total += c.sweepOf(len(name)).total() + queueBytes(len(name), 1)
 		}
 	}
-	return total
+	return total + readerCost(names)
 }
 
 // readerCost returns the consumerBytes of some light queues.

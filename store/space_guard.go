@@ -18,8 +18,11 @@ const maxLargestRecord = 64 << 20
 // thus counts them before the log takes about a hundredth of the space.
 const unknownFanOut = 64
 
-// unknownReaders is the Rule.NewReaders that worstLoad assumes for each light queue, with a name of 64 bytes.
-const unknownReaders = 16
+// What worstLoad assumes for each light queue: its Rule.NewReaders, and the length of its name.
+const (
+	unknownReaders    = 16
+	unknownNameLength = 64
+)
 
 // Values of diskGuard.earlier: what is known about the kept records of earlier runs.
 const (
@@ -90,7 +93,7 @@ func (g *diskGuard) worstLoad(d demands) load {
 	if g.queues.Light() > 0 || d.fanOut > 0 {
 		worst.debt += max(d.fanOut, 1) * (size + size/4 + index.Total + 2*worst.debt)
 	}
-	worst.debt += int64(g.queues.Light()) * unknownReaders * consumerBytes(64)
+	worst.debt += int64(g.queues.Light()) * unknownReaders * consumerBytes(unknownNameLength)
 	return worst
 }
 

@@ -93,10 +93,7 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 			return nil, err
 		}
 	}
-	for id, rule := range rules {
-		c.owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
-		c.newReaders = max(c.newReaders, int64(rule.NewReaders))
-	}
+	c.addNewReaders(rules)
 	if err := c.addConsumed(rules); err != nil {
 		return nil, err
 	}
@@ -128,6 +125,14 @@ func (c *counting) noteFanOut() {
 	}
 	for i, f := range c.files {
 		c.fanOut = max(c.fanOut, c.loads[i].copies.entries/max(f.Bytes(), 1))
+	}
+}
+
+// addNewReaders adds the offsets that the readers of light queues have yet to store.
+func (c *counting) addNewReaders(rules map[QueueID]Rule) {
+	for id, rule := range rules {
+		c.owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
+		c.newReaders = max(c.newReaders, int64(rule.NewReaders))
 	}
 }
 

@@ -167,7 +167,8 @@ func (h *fullHistory) start() {
 	if h.mix.Discards {
 		broker.TransactionMaxChecks = 2
 	}
-	if expiresTombstones := h.rec.Seed%5 < 2; expiresTombstones {
+	expiresTombstones := h.rec.Seed%5 < 2
+	if expiresTombstones {
 		broker.TombstoneRetention = time.Second
 	}
 	var maxAges map[string]time.Duration

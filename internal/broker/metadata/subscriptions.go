@@ -20,8 +20,11 @@ func (m *Metadata) Records(group string) groups.Records {
 // Its offsets and its state of POP may remain, but keep no message.
 func (m *Metadata) HasGivenUp(group, topic string) bool {
 	topic = lite.Topic(topic).Owner()
+	if !groups.Recordable(group, topic) { // there is no subscription to delete
+		return false
+	}
 	_, exists := m.Groups.Get(group)
-	return groups.Recordable(group, topic) && (!exists || m.Records(group).Of(topic).State == protocol.SubscriptionDeleted)
+	return !exists || m.Records(group).Of(topic).State == protocol.SubscriptionDeleted
 }
 
 // SaveRecords makes a group's records durable after LogChanges. For a large group the log may suffice.

@@ -327,7 +327,8 @@ func (p *Policy) settingsHolders() []holder {
 		return nil
 	}
 	what := fmt.Sprintf("the broker holds the settings of %d topics, %d consumer groups and %d subscriptions", len(topics), len(groups), subscriptions)
-	if hasMostEntries := 2*most > subscriptions && most > len(groups); hasMostEntries {
+	hasMostEntries := 2*most > subscriptions && most > len(groups)
+	if hasMostEntries {
 		what += ", most of them of consumer group " + largest
 	}
 	return []holder{{what, "delete those that are no longer used (Admin.DeleteSubscription, Admin.DeleteGroup, Admin.DeleteTopic)", bytes}}
