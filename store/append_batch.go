@@ -25,16 +25,16 @@ type Batch struct {
 	buf      []byte // headroom and record, in turn
 	records  []batchRecord
 	bytes    int
-	hashes   []uint32            // of the keys of all records
-	prefix   uint32              // topicHash of topic
-	silent   int                 // records that get no queue offset
-	drop     bool                // its one record drops the topic
-	dropEnd  int64               // with drop: the highest next offset that queue 0 may have
-	format   int                 // the format that its records need; 0 = any
-	light    []lightTarget       // of all records
-	compacts *consumequeue.Queue // its entries are those of a compaction of this queue
-	rolls    bool                // see appender.beginWrite
-	counter  *atomic.Int64       // see Number
+	hashes   []uint32                                 // of the keys of all records
+	prefix   uint32                                   // topicHash of topic
+	silent   int                                      // records that get no queue offset
+	drop     bool                                     // its one record drops the topic
+	dropEnd  int64                                    // with drop: the highest next offset that queue 0 may have
+	format   int                                      // the format that its records need; 0 = any
+	light    []lightTarget                            // of all records
+	compacts map[consumequeue.Key]*consumequeue.Queue // its entries are copies or sweeps of these queues
+	rolls    bool                                     // see appender.beginWrite
+	counter  *atomic.Int64                            // see Number
 
 	remeasured bool // its admission has waited for a measurement
 

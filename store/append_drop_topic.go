@@ -129,10 +129,12 @@ func (s *Store) drop(ctx context.Context, topic string, end int64, sync bool) er
 	return err
 }
 
-// outdatedLocked returns an error if the queue of a drop or a compaction has changed since it was prepared.
+// outdatedLocked returns an error if a queue of a drop or a compaction has changed since it was prepared.
 func (a *appender) outdatedLocked(b *Batch) error {
-	if b.compacts != nil && b.compacts.Dropped {
-		return errQueueDropped
+	for _, q := range b.compacts {
+		if q.Dropped {
+			return errQueueDropped
+		}
 	}
 	if q := a.queues.Find(b.topic, 0); b.drop && q != nil && q.Next > b.dropEnd {
 		return errQueueGrew

@@ -74,6 +74,9 @@ func (a *appender) assignStoredLocked(r slot, position int64) {
 		}
 	case r.compacts(): // a later deletion must find the queue that the entry is dispatched to
 		a.queues.Ensure(r.key.Topic, r.key.ID)
+		for _, s := range r.sharers {
+			a.queues.Ensure(s.key.Topic, s.key.ID)
+		}
 	}
 }
 

@@ -170,20 +170,25 @@ func (c *checker) record(e commitlog.Entry) error {
 
 // compaction applies a copy or a sweep to the expected survivors.
 func (c *checker) compaction(e commitlog.Entry, r slot) error {
-	kept := c.survivors[r.key]
-	if kept == nil {
-		kept = new(consumequeue.Survivors)
-		c.survivors[r.key] = kept
-	}
 	if r.sweep != nil {
-		kept.Sweep(r.sweep, e.Position)
+		c.survivorsOf(r.key).Sweep(r.sweep, e.Position)
 		return nil
 	}
-	kept.Add(*r.copy)
+	c.survivorsOf(r.key).Add(*r.copy)
+	for _, s := range r.sharers {
+		c.survivorsOf(s.key).Add(*s.copy)
+	}
 	if r.kind == slotAlias {
 		return nil
 	}
 	return c.index(e, r)
+}
+
+func (c *checker) survivorsOf(key consumequeue.Key) *consumequeue.Survivors {
+	if c.survivors[key] == nil {
+		c.survivors[key] = new(consumequeue.Survivors)
+	}
+	return c.survivors[key]
 }
 
 // compareSurvivors reports the queues whose survivors are not those of the log.

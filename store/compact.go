@@ -96,6 +96,7 @@ type compactionRun struct {
 
 	held    int64 // the records from this offset on stay
 	carries bool  // it only writes for Store.Carry
+	sharers sharers
 
 	keys      map[string]int // index in latest
 	latest    []candidate
@@ -128,7 +129,7 @@ func (c *compactionRun) run(ctx context.Context) error {
 	})
 	slices.SortFunc(kept, func(a, b candidate) int { return cmp.Compare(a.offset, b.offset) })
 	c.survivors += int64(len(kept))
-	if err := c.copyAll(ctx, kept, c.UpTo); err != nil {
+	if err := c.copyAll(ctx, withoutUnswept(c.q, kept, c.UpTo)); err != nil {
 		return err
 	}
 	// A replica deletes files after the sweep, and may then truncate what this log loses.
@@ -199,14 +200,18 @@ func (c *compactionRun) see(rec []byte) {
 	c.latest = append(c.latest, e)
 }
 
-// copyAll appends copies of the records for a sweep up to a position. A failure must not cost the
-// space of a step, so it uses the copies of an unfinished one. Those of tombstones have an outdated time.
-func (c *compactionRun) copyAll(ctx context.Context, kept []candidate, upTo int64) error {
+// withoutUnswept returns the records that lack a copy for a sweep up to a position. A failure must not cost the
+// space of a step, so the next one uses the copies of an unfinished one. Those of tombstones have an outdated time.
+func withoutUnswept(q *consumequeue.Queue, kept []candidate, upTo int64) []candidate {
 	copiedTo := make(map[int64]int64)
-	for _, v := range c.q.Unswept() {
+	for _, v := range q.Unswept() {
 		copiedTo[v.Offset] = v.Position
 	}
-	kept = slices.DeleteFunc(kept, func(e candidate) bool { return copiedTo[e.offset] > upTo && !e.isTombstone() })
+	return slices.DeleteFunc(kept, func(e candidate) bool { return copiedTo[e.offset] > upTo && !e.isTombstone() })
+}
+
+// copyAll appends copies of the records.
+func (c *compactionRun) copyAll(ctx context.Context, kept []candidate) error {
 	for len(kept) > 0 {
 		n, err := c.copy(ctx, kept)
 		if err != nil {
@@ -233,11 +238,17 @@ func (c *compactionRun) copy(ctx context.Context, kept []candidate) (int, error)
 	for i, rec := range records {
 		stored := copyOf(rec)
 		stored.graceFrom = kept[i].graceFrom
+		queues := c.sharers.with(c.q, kept[i].position)
+		stored.assign(queues)
+		for _, q := range queues {
+			b.compacts[q.Key] = q
+		}
+		if len(queues) > 1 {
+			b.format = movedFormat
+		}
 		before := len(b.hashes)
-		if string(stored.message.Topic()) == c.Queue.Topic {
+		if stored.light == 0 {
 			b.hashes = stored.appendHashes(b.hashes)
-		} else {
-			stored.light = 1 + int64(slices.IndexFunc(lightPlaces(stored.message), func(p place) bool { return p.key == c.q.Key }))
 		}
 		b.addCompaction(stored.appendTo, len(b.hashes)-before)
 	}
@@ -248,7 +259,7 @@ func (c *compactionRun) newBatch() *Batch {
 	b := c.appender.newBatch()
 	b.topic = c.Queue.Topic
 	b.queueID = int32(c.Queue.ID)
-	b.compacts = c.q
+	b.compacts = map[consumequeue.Key]*consumequeue.Queue{c.q.Key: c.q}
 	b.format = stateFormat
 	b.rolls = !c.carries
 	if c.carries {

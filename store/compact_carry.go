@@ -201,7 +201,7 @@ func (c *carrier) step(s *survey, wanted Deletion, plan cleaningPlan) int {
 
 // move copies the needed records up to a position, and sweeps their queues. A queue that fails
 // does not stop the others.
-func (c *carrier) move(needs []need, upTo int64, why DeletionReason) (errs error) {
+func (c *carrier) move(needs []need, upTo int64, why DeletionReason) error {
 	if len(needs) == 0 {
 		return nil
 	}
@@ -209,12 +209,11 @@ func (c *carrier) move(needs []need, upTo int64, why DeletionReason) (errs error
 	c.signals.rollDue.Store(true)
 	c.retention.pin()
 	defer c.retention.unpin()
-	floors, below := make(map[*consumequeue.Queue]int64), make(map[*consumequeue.Queue]int64)
+	floors, errs := c.copyNeeds(needs, upTo)
+	below := make(map[*consumequeue.Queue]int64)
 	for _, e := range needs {
-		floor, err := c.copy(e, upTo)
-		errs = errors.Join(errs, c.queues.UnlessDropped(e.q, err))
-		if err == nil {
-			floors[e.q], below[e.q] = floor, e.from
+		if _, copied := floors[e.q]; copied {
+			below[e.q] = e.from
 		}
 	}
 	if err := c.flusher.sync(c.ctx); err != nil { // see compactionRun.run
@@ -233,33 +232,6 @@ func (c *carrier) move(needs []need, upTo int64, why DeletionReason) (errs error
 		errs = errors.Join(errs, c.queues.UnlessDropped(e.q, c.sweep(e.q, sweep)))
 	}
 	return errs
-}
-
-// copy appends copies of a queue's needed records up to a position. It returns the offset of the
-// first original after that position.
-func (c *carrier) copy(e need, upTo int64) (floor int64, err error) {
-	if floor, err = c.reader.offsetAt(e.q, upTo+1); err != nil {
-		return 0, err
-	}
-	var kept []candidate
-	at := e.q.EachSurvivor(e.from, upTo, func(v consumequeue.Survivor) {
-		if e.includes(v.Offset) {
-			kept = append(kept, candidate{offset: v.Offset, position: v.Position, size: v.Size})
-		}
-	})
-	keep := func(u Unit) {
-		kept = append(kept, candidate{offset: u.Offset, position: u.Position, size: int32(u.Size)})
-	}
-	at = max(at, e.q.Bounds().Min)
-	if err := c.reader.eachUnitAt(e.q, e.listed(at, floor), keep); err != nil {
-		return 0, err
-	}
-	for _, part := range e.allowed(max(at, e.sparseTo), floor) {
-		if err := c.reader.eachUnitIn(e.q, part.Min, part.Max, keep); err != nil {
-			return 0, err
-		}
-	}
-	return floor, c.runFor(e.q).copyAll(c.ctx, kept, upTo)
 }
 
 func (c *carrier) sweep(q *consumequeue.Queue, w consumequeue.Sweep) error {

@@ -359,6 +359,11 @@ func FuzzEntriesOfCompactedAndLightQueues(f *testing.F) {
 	for i, rec := range log.Records {
 		f.Add(rec, int64(i+1))
 	}
+	shared := copyOf(log.Records[0])
+	shared.assign(s.queues.All())
+	entry := shared.appendTo(nil)
+	patchCompaction(entry, 9, 1)
+	f.Add(entry, int64(9))
 	f.Fuzz(func(t *testing.T, rec []byte, position int64) {
 		if served := RecordIn(message.LightQueue("a"), rec); served != nil {
 			_, err := message.ParseView(served)
@@ -371,6 +376,9 @@ func FuzzEntriesOfCompactedAndLightQueues(f *testing.F) {
 			require.Equal(t, position, messageOf(rec).Position())
 			for _, at := range r.light {
 				require.True(t, isLight(at.key) && at.offset < position, "%+v", at)
+			}
+			for _, sharer := range r.sharers {
+				require.True(t, isLight(sharer.key) && sharer.copy.Offset < position, "%+v", sharer)
 			}
 		}
 	})

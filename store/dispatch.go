@@ -103,7 +103,10 @@ func (d *dispatcher) dispatchBatch(b *Batch) error {
 	for i, rec := range b.records {
 		if b.compacts != nil {
 			entry, err := compactionSlot(d.log.Dir, b.position+int64(i), b.buf[rec.at:rec.at+rec.size])
-			errs = errors.Join(errs, err, d.dispatch(b.queue, &entry, false))
+			errs = errors.Join(errs, err, d.dispatch(b.compacts[entry.key], &entry, false))
+			for _, s := range entry.sharers {
+				errs = errors.Join(errs, d.dispatch(b.compacts[s.key], &s, false))
+			}
 			continue
 		}
 		r.unit = consumequeue.Unit{Position: b.position + int64(i), Size: int32(rec.size), Tags: rec.tags}
@@ -174,6 +177,9 @@ func (d *dispatcher) confirmRecord(r slot, position int64, rec []byte) error {
 		l := r.inLightQueue(at)
 		err = errors.Join(err, d.dispatch(d.queueBefore(at.key, position), &l, d.log.First() > 1))
 	}
+	for _, s := range r.sharers {
+		err = errors.Join(err, d.dispatch(d.queueBefore(s.key, position), &s, d.log.First() > 1))
+	}
 	return err
 }
 
@@ -194,7 +200,11 @@ func (d *dispatcher) dispatchRecord(e commitlog.Entry) error {
 	case !r.silent:
 		q = d.replayedQueue(r.key, r.offset)
 	}
-	if err := d.dispatch(q, &r, d.log.First() > 1); err != nil || !r.isIndexed() {
+	err = d.dispatch(q, &r, d.log.First() > 1)
+	for _, s := range r.sharers {
+		err = errors.Join(err, d.dispatch(d.queues.Ensure(s.key.Topic, s.key.ID), &s, d.log.First() > 1))
+	}
+	if err != nil || !r.isIndexed() {
 		return err
 	}
 	for _, at := range r.light {

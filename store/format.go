@@ -20,7 +20,7 @@ const (
 	carryFormat     = 3 // from its first record of Store.Carry on
 	recordFormat    = 4 // from its first pause on
 	statelessFormat = 5 // by Store.RequireFormat; from here on it has identity.Stateless
-	movedFormat     = 6 // of a new directory with Config.StateChanged, or by Store.RequireFormat
+	movedFormat     = 6 // of a new directory with Config.StateChanged, from its first shared copy on, or by Store.RequireFormat
 	currentFormat   = movedFormat
 )
 

@@ -48,6 +48,7 @@ type slot struct {
 	compacted bool                   // it makes its queue a compacted one
 	copy      *consumequeue.Survivor // of a compaction; it is silent
 	sweep     *consumequeue.Sweep    // likewise
+	sharers   []slot                 // of the same copy in further light queues
 }
 
 // slotKind marks the log entries that need special handling.
@@ -77,6 +78,8 @@ func (r *slot) compacts() bool { return r.copy != nil || r.sweep != nil }
 // format returns the first format whose builds read the entry correctly.
 func (r *slot) format() int {
 	switch {
+	case len(r.sharers) > 0:
+		return movedFormat
 	case r.compacts() && !r.rolls():
 		return carryFormat
 	case r.state != nil || r.light != nil || r.compacted || r.compacts():

@@ -13,8 +13,9 @@ import (
 // A compaction writes two kinds of log entries; docs/internals/file-formats.md has their
 // layouts. Neither takes a queue offset.
 const (
-	copyFixed  = 40 // bytes before the message record
-	sweepFixed = 54 // bytes before the topic
+	copyFixed   = 40 // bytes before the message record
+	sharerBytes = 2  // after it, for each further queue that shares the copy
+	sweepFixed  = 54 // bytes before the topic
 )
 
 func isCopy(rec []byte) bool  { return binary.BigEndian.Uint32(rec[4:]) == commitlog.MagicCopy }
@@ -30,6 +31,8 @@ type copyRecord struct {
 	// own queue. It is stored as a negative graceFrom.
 	light   int64
 	message message.View
+	// sharers has the numbers of the further light queues that the copy is for, as they are stored.
+	sharers []byte
 }
 
 // copyOf reads a verified message record or copy.
@@ -39,15 +42,50 @@ func copyOf(rec []byte) copyRecord {
 	}
 	be := binary.BigEndian
 	grace := int64(be.Uint64(rec[32:]))
-	return copyRecord{origin: int64(be.Uint64(rec[24:])), graceFrom: max(grace, 0), light: max(-grace, 0), message: rec[copyFixed:]}
+	v := messageOf(rec)
+	return copyRecord{origin: int64(be.Uint64(rec[24:])), graceFrom: max(grace, 0), light: max(-grace, 0), message: v, sharers: rec[copyFixed+len(v):]}
 }
 
 // messageOf returns the message of a verified message record or copy.
 func messageOf(rec []byte) message.View {
-	if isCopy(rec) {
-		return rec[copyFixed:]
+	if !isCopy(rec) {
+		return rec
 	}
-	return rec
+	rest := rec[copyFixed:]
+	size := min(int64(binary.BigEndian.Uint32(rest)), int64(len(rest)))
+	return rest[:size:size]
+}
+
+// assign makes c the copy for some queues of its message.
+func (c *copyRecord) assign(queues []*consumequeue.Queue) {
+	c.light, c.sharers = 0, nil
+	if len(queues) == 1 && queues[0].Key.Topic == string(c.message.Topic()) {
+		return
+	}
+	byName := make(map[string]uint16) // the message's own queue has number 0
+	for i, at := range lightPlaces(c.message) {
+		byName[at.key.Topic] = uint16(i + 1)
+	}
+	numbers := make([]uint16, len(queues))
+	for i, q := range queues {
+		numbers[i] = byName[q.Key.Topic]
+	}
+	slices.Sort(numbers)
+	c.light = int64(numbers[0])
+	for _, n := range numbers[1:] {
+		c.sharers = binary.BigEndian.AppendUint16(c.sharers, n)
+	}
+}
+
+// lightNumbers returns the numbers of all light queues that the copy is for, from 1 on.
+func (c copyRecord) lightNumbers() (numbers []int64) {
+	if c.light > 0 {
+		numbers = append(numbers, c.light)
+	}
+	for stored := range slices.Chunk(c.sharers, sharerBytes) {
+		numbers = append(numbers, int64(binary.BigEndian.Uint16(stored)))
+	}
+	return numbers
 }
 
 // keepsPosition reports whether readers get the message with its first position. That holds for
@@ -84,10 +122,11 @@ func asMessages(records [][]byte) {
 
 func (c copyRecord) appendTo(dst []byte) []byte {
 	be := binary.BigEndian
-	dst = appendEntryHead(dst, copyFixed+len(c.message), commitlog.MagicCopy)
+	dst = appendEntryHead(dst, copyFixed+len(c.message)+len(c.sharers), commitlog.MagicCopy)
 	dst = be.AppendUint64(dst, uint64(c.origin))
 	dst = be.AppendUint64(dst, uint64(c.graceFrom-c.light))
-	return append(dst, c.message...)
+	dst = append(dst, c.message...)
+	return append(dst, c.sharers...)
 }
 
 // sweepCount returns the one field that stores these three: negative if it carries.
@@ -140,23 +179,7 @@ func compactionSlot(path string, position int64, rec []byte) (slot, error) {
 		return slot{}, commitlog.Corruptf(path, position, "the compaction entry has position %d", at)
 	}
 	if isCopy(rec) {
-		v, err := message.ParseView(rec[copyFixed:])
-		if err != nil || v.Size() != len(rec)-copyFixed || v.Position() != position || v.QueueID() < 0 || v.QueueOffset() < 0 {
-			return slot{}, commitlog.Corruptf(path, position, "the copy of a compacted message is malformed")
-		}
-		r.key = consumequeue.Key{Topic: string(v.Topic()), ID: int(v.QueueID())}
-		r.copy = &consumequeue.Survivor{Offset: v.QueueOffset(), Position: position, Time: v.StoreTime(), Size: int32(len(rec)), Tags: int32(v.TagsCode())}
-		if n := copyOf(rec).light; n > 0 {
-			places := lightPlaces(v)
-			if n > int64(len(places)) {
-				return slot{}, commitlog.Corruptf(path, position, "the copy is for light queue %d of %d", n, len(places))
-			}
-			r.key = places[n-1].key
-			r.copy.Offset = places[n-1].offset
-			r.kind = slotAlias
-		}
-		r.compacted = isCompacted(v.SysFlag(), r.key.Topic)
-		return r, nil
+		return copySlot(path, r, rec)
 	}
 	if len(rec) <= sweepFixed || int(be.Uint16(rec[52:])) != len(rec)-sweepFixed || be.Uint32(rec[48:]) > math.MaxInt32 {
 		return slot{}, commitlog.Corruptf(path, position, "the end of a compaction is malformed")
@@ -168,4 +191,38 @@ func compactionSlot(path string, position int64, rec []byte) (slot, error) {
 		return slot{}, commitlog.Corruptf(path, position, "the compaction covers position %d and offset %d", r.sweep.UpTo, r.sweep.Floor)
 	}
 	return r, nil
+}
+
+// copySlot completes the slot of a copy.
+func copySlot(path string, r slot, rec []byte) (slot, error) {
+	position := r.unit.Position
+	v, err := message.ParseView(rec[copyFixed:])
+	if err != nil || (len(rec)-copyFixed-len(v))%sharerBytes != 0 || v.Position() != position || v.QueueID() < 0 || v.QueueOffset() < 0 {
+		return slot{}, commitlog.Corruptf(path, position, "the copy of a compacted message is malformed")
+	}
+	in := func(at place, kind slotKind) slot {
+		s := r
+		s.key, s.kind = at.key, kind
+		s.copy = &consumequeue.Survivor{Offset: at.offset, Position: position, Time: v.StoreTime(), Size: int32(len(rec)), Tags: int32(v.TagsCode())}
+		s.compacted = isCompacted(v.SysFlag(), at.key.Topic)
+		return s
+	}
+	stored := copyOf(rec)
+	var slots []slot
+	if stored.light == 0 {
+		own := place{consumequeue.Key{Topic: string(v.Topic()), ID: int(v.QueueID())}, v.QueueOffset()}
+		slots = append(slots, in(own, slotOrdinary))
+	}
+	if numbers := stored.lightNumbers(); len(numbers) > 0 {
+		places := lightPlaces(v)
+		for _, n := range numbers {
+			if n < 1 || n > int64(len(places)) {
+				return slot{}, commitlog.Corruptf(path, position, "the copy is for light queue %d of %d", n, len(places))
+			}
+			slots = append(slots, in(places[n-1], slotAlias))
+		}
+	}
+	first := slots[0]
+	first.sharers = slots[1:]
+	return first, nil
 }

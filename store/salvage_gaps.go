@@ -81,6 +81,9 @@ func (t *queueTracker) see(position int64, s slot) {
 			t.copies = make(map[consumequeue.Key]int64)
 		}
 		t.copies[s.key]++
+		for _, sharer := range s.sharers {
+			t.copies[sharer.key]++
+		}
 		return
 	case s.silent:
 		if s.kind == slotLost {

@@ -25,6 +25,8 @@ const (
 	survivorBytes = 2 * consumequeue.SurvivorSize
 	// firstCopyBytes is what its first copy adds to a record.
 	firstCopyBytes = copyFixed + survivorBytes
+	// sharedCopyBytes is what each light queue adds to that.
+	sharedCopyBytes = sharerBytes + survivorBytes
 	// waitingBytes is what a pinned record gains in properties when it is moved or delivered.
 	waitingBytes = 64
 	// waitingStateBytes is the entry of a pinned record in its owner's snapshot, and in the file that replaces that.
@@ -63,8 +65,10 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		}
 		k.keys += int64(max(r.keys-2, 0)) * storedKeyBytes
 		k.keyDensity = max(k.keyDensity, float64(r.keys)*keyBytes/float64(size))
-		k.fanOut = max(k.fanOut, int64(r.light))
 		record := message.View(b.buf[r.at : r.at+r.size])
+		if r.light > 0 {
+			k.fanOut = max(k.fanOut, c.fanOutOf(record))
+		}
 		waits := r.state && r.silent || b.topic == message.ScheduleTopic
 		postponesOutcome := p == ForDelivery && waits && isOutcomeTopic(destinationOf(record))
 		if p > ForReplacement && !postponesOutcome {
@@ -73,7 +77,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		switch {
 		case waits:
 			k.later += waitingBytes + c.waitingCost(record)
-			k.fanOut = max(k.fanOut, fanOutOf(record))
+			k.fanOut = max(k.fanOut, c.fanOutOf(record))
 			k.resumes = p == ForReplacement && !isOutcomeTopic(destinationOf(record))
 		case !c.keeps():
 			continue
@@ -115,22 +119,23 @@ func (c *Config) footprintOf(size int64) footprint {
 
 func (c *Config) storedBytes(size int64) int64 { return c.footprintOf(size).total() }
 
-// keptCost returns the later cost of a message in its queues. They share the record until it is
-// moved, which gives each light queue a copy.
-func (c *Config) keptCost(record message.View) int64 {
-	names := lightQueuesOf(record)
-	if len(names) == 0 {
-		return firstCopyBytes
+// keptCost returns the later cost of a message in its queues.
+func (c *Config) keptCost(record message.View) int64 { return firstCopyBytes + c.lightCostOf(record) }
+
+// lightCostOf returns the later cost of a message in its light queues.
+func (c *Config) lightCostOf(record message.View) int64 {
+	cost := c.lightCost(lightQueuesOf(record))
+	if cost > 0 && record.SysFlag()&message.FlagCompacted != 0 { // a compaction does not share its copy
+		cost += c.storedBytes(int64(len(record) + copyFixed))
 	}
-	return firstCopyBytes + c.lightCost(names, len(record), furtherKeyBytes(record))
+	return cost
 }
 
-// lightCost returns the cost of a record of some size in light queues. keys is its furtherKeyBytes.
-func (c *Config) lightCost(names []byte, size int, keys int64) (total int64) {
+// lightCost returns what some light queues add to a copy that they share, and to the files that list it.
+func (c *Config) lightCost(names []byte) (total int64) {
 	for name := range bytes.SplitSeq(names, []byte{','}) {
 		if len(name) > 0 {
-			total += c.storedBytes(int64(size+copyFixed+lightOffsetsRoom(1))) + survivorBytes + keys
-			total += c.sweepOf(len(name)).total() + queueBytes(len(name), 1)
+			total += int64(lightOffsetsRoom(1)) + sharedCopyBytes + c.sweepOf(len(name)).total() + queueBytes(len(name), 1)
 		}
 	}
 	return total + readerCost(names)
@@ -166,16 +171,11 @@ func lightQueuesOf(record message.View) []byte {
 	return names
 }
 
-// fanOutOf returns how many times its size a waiting message adds to the directory, in the copies for
-// its light queues and in index entries. It rounds up.
-func fanOutOf(record message.View) int64 {
-	var copies int64
-	if names := lightQueuesOf(record); len(names) > 0 {
-		copies = int64(bytes.Count(names, []byte{','})) + 1
-	}
+// fanOutOf returns how many times its size a message adds to the directory later, for its light
+// queues and in index entries. It rounds up.
+func (c *Config) fanOutOf(record message.View) int64 {
 	size := int64(len(record))
-	indexBytes := (1 + copies) * furtherKeyBytes(record)
-	return copies + (indexBytes+size-1)/size
+	return (c.lightCostOf(record) + furtherKeyBytes(record) + size - 1) / size
 }
 
 // destinationOf returns the topic in which a message is delivered.

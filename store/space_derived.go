@@ -43,11 +43,10 @@ func (c *counting) checkpointGrowth() int64 {
 	return 2*max(size, present) - present
 }
 
-// indexGrowth returns that of the key index. Its first file stays until all its records are moved. Each
-// light queue's copy repeats the keys of its message, which are estimated from the log's average.
+// indexGrowth returns that of the key index. Its first file stays until all its records are moved.
 // The key for a copy's first position takes the place of its consume-queue entry.
 func (c *counting) indexGrowth(size keyindex.Size) int64 {
-	return size.Unwritten + size.FirstFile + scaled(c.lightBytes, c.keyDensity)
+	return size.Unwritten + size.FirstFile
 }
 
 // extentGrowth returns that of the extents. Their first file stays until none of its blocks is in use.

@@ -8,7 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 
-// A discarded transaction enters its light queues after it is resumed, so the room for their copies is set aside while it is kept.
+// A discarded transaction enters its light queues after it is resumed, so the room for them is set aside while it is kept.
 
 // transactionID is equal in all copies of a transaction.
 type transactionID struct {
@@ -33,12 +33,10 @@ func (c *Config) resumeCostOf(record message.View) *resumeCost {
 	if len(names) == 0 || !c.keeps() {
 		return nil
 	}
-	t, ok := discarded.Of(record)
-	if !ok {
+	if _, ok := discarded.Of(record); !ok {
 		return nil
 	}
-	resumedSize := len(record) - len(record.Topic()) - len(record.Properties()) + len(t.Topic) + len(t.Properties)
-	bytes := c.lightCost(names, resumedSize, furtherKeyBytes(record))
+	bytes := c.lightCost(names)
 	return &resumeCost{id: transactionOf(record), bytes: bytes, fanOut: bytes/int64(len(record)) + 1}
 }
 

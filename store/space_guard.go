@@ -14,7 +14,7 @@ import (
 // maxLargestRecord is the size up to which isFar allows for large records.
 const maxLargestRecord = 64 << 20
 
-// unknownFanOut is how many light queues worstLoad assumes for the records of an earlier run. A survey
+// unknownFanOut is the cost.fanOut that worstLoad assumes for the records of an earlier run. A survey
 // thus counts them before the log takes about a hundredth of the space.
 const unknownFanOut = 64
 

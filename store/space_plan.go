@@ -33,13 +33,12 @@ func (s *survey) load(cfg *Config, reach int) load {
 	ld := load{
 		debt: peak + s.owed, largest: s.largest, gain: s.withKeys(peak - slices.Max(growth[reach:])),
 		outcomes: s.withMostKeys(s.outcomes), postponed: s.postponed, pinnedState: s.pinnedState, resumes: s.resumes, waiting: s.waiting,
-		newReaders: s.newReaders,
+		newReaders: s.newReaders, consumed: s.consumed,
 	}
 	var newFiles int64
 	for i, file := range s.loads {
 		size := s.files[i].Bytes()
 		ld.live += file.copies.total()
-		ld.consumed += file.consumed
 		ld.step = max(ld.step, min(file.copies.total(), size+fileOverhead))
 		newFiles += file.copies.overhead - fileOverhead*min(file.copies.entries, size)/max(size, 1)
 	}

@@ -1,12 +1,9 @@
 package store
 
 import (
-	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
@@ -31,23 +28,6 @@ type surveyor struct {
 		waiting   map[int64]waitingRecord // by position
 		discarded map[*consumequeue.Queue]discardedScan
 	}
-}
-
-// runCache holds the runs of long ranges of offsets.
-type runCache map[runKey][]run
-
-type runKey struct {
-	q        *consumequeue.Queue
-	consumed bool // the range precedes the live records
-	part     int  // of need.allowed
-}
-
-// run is consecutive original records of a queue in one log file.
-type run struct {
-	first, end int64 // offsets
-	position   int64 // of the first
-	copies     footprint
-	largest    int64
 }
 
 // waitingRecord is a record that Config.Pins names.
@@ -79,30 +59,29 @@ type counting struct {
 	known, next runCache // of the last survey, and for the next
 	records     int64    // live, in queues
 	checkpoint  int64    // its size once they have been moved, without the key index
-	lightBytes  int64    // of the originals that light queues have yet to copy
+	// held counts the live records that have no copy in their queue yet, by queue.
+	held map[*consumequeue.Queue]int64
 }
 
-// count surveys the log for a deletion for a reason. It counts the records of lite topics that the rules do not hold.
+// count surveys the log for a deletion for a reason.
 func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why DeletionReason) (*survey, error) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	files := sv.log.Files()
 	c := counting{surveyor: sv, survey: &survey{files: files, loads: make([]fileLoad, len(files))}, known: sv.mu.runs[why], next: make(runCache)}
-	for _, e := range needs {
+	c.held = make(map[*consumequeue.Queue]int64, len(needs))
+	for _, e := range lightFirst(needs) {
 		if err := sv.queues.UnlessDropped(e.q, c.addQueue(e)); err != nil {
 			return nil, err
 		}
 	}
 	c.addNewReaders(rules)
-	if err := c.addConsumed(rules); err != nil {
-		return nil, err
-	}
+	c.addConsumed()
 	if why == DeletedForSpace || why == DeletedForCompaction { // other deletions have them compacted regardless of their size
 		if err := c.addCompacted(why); err != nil {
 			return nil, err
 		}
 	}
-	c.noteFanOut()
 	c.addPins(pins)
 	if why == DeletedForSpace {
 		if err := c.addDiscarded(needs); err != nil {
@@ -118,14 +97,17 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 	return c.survey, nil
 }
 
-// noteFanOut derives the light queues per record from the copies of each file.
-func (c *counting) noteFanOut() {
-	if c.queues.Light() == 0 {
-		return
+// lightFirst orders the needs so that the other queues find the records that they share with light queues.
+func lightFirst(needs []need) []need {
+	var light, others []need
+	for _, e := range needs {
+		if isLight(e.q.Key) {
+			light = append(light, e)
+		} else {
+			others = append(others, e)
+		}
 	}
-	for i, f := range c.files {
-		c.fanOut = max(c.fanOut, c.loads[i].copies.entries/max(f.Bytes(), 1))
-	}
+	return append(light, others...)
 }
 
 // addNewReaders adds the offsets that the readers of light queues have yet to store.
@@ -136,155 +118,39 @@ func (c *counting) addNewReaders(rules map[QueueID]Rule) {
 	}
 }
 
-// addConsumed adds what the records of lite topics that no rule holds would cost if an offset reset or a subscription did.
-func (c *counting) addConsumed(rules map[QueueID]Rule) error {
-	if !c.cfg.keeps() {
-		return nil
-	}
+// addConsumed adds what the records that no rule holds would cost if an offset reset or a subscription did.
+// It also derives the fan-out of the log from the light queues.
+func (c *counting) addConsumed() {
+	var lightBytes int64
 	for _, q := range c.queues.All() {
-		if !lite.IsQueue(q.Key.Topic) {
+		if q.Key.Topic == message.ScheduleTopic || q.IsCompacted() {
 			continue
 		}
-		part, stored := q.SparseFrom(0, 0)
-		err := c.eachRun(runKey{q: q, consumed: true}, part.End, min(rules[QueueID(q.Key)].heldFrom(), stored.Max), func(r run) {
-			c.fileOf(r.position).consumed += r.copies.total() + (r.end-r.first)*firstCopyBytes
-		})
-		if err = c.queues.UnlessDropped(q, err); err != nil {
-			return err
+		stored := q.Bounds()
+		originals := stored.Max - max(stored.Min, q.SparseEnd())
+		if isLight(q.Key) {
+			lightBytes += c.moveCost(q, originals)
+		}
+		if c.cfg.keeps() {
+			c.consumed += c.moveCost(q, max(originals-c.held[q], 0))
 		}
 	}
-	return nil
+	if lightBytes > 0 {
+		c.fanOut = lightBytes/max(c.log.Size(), 1) + 1
+	}
+}
+
+// moveCost returns what the first move of some records of a queue adds, with a sweep for each file.
+func (c *counting) moveCost(q *consumequeue.Queue, records int64) int64 {
+	perRecord := int64(firstCopyBytes)
+	if isLight(q.Key) {
+		perRecord = sharedCopyBytes
+	}
+	return records*perRecord + min(records, int64(len(c.files)))*c.cfg.sweepOf(len(q.Key.Topic)).total()
 }
 
 func (c *counting) fileOf(position int64) *fileLoad {
 	return &c.loads[max(c.log.Search(c.files, position), 0)]
-}
-
-// queueCount adds the live records of one queue.
-type queueCount struct {
-	*counting
-	q          *consumequeue.Queue
-	last       *fileLoad
-	tombstones []int64 // see latestRecords
-}
-
-func (qc *queueCount) add(position, records int64, copies footprint, largest int64) *fileLoad {
-	file := qc.fileOf(position)
-	if file != qc.last { // each step ends with a sweep of the queue
-		qc.last = file
-		file.copies.add(qc.cfg.sweepOf(len(qc.q.Key.Topic)))
-	}
-	file.copies.add(copies)
-	qc.records += records
-	qc.largest = max(qc.largest, largest)
-	if isOutcomeTopic(qc.q.Key.Topic) {
-		qc.outcomes += copies.total()
-	}
-	return file
-}
-
-func (qc *queueCount) addSurvivor(v consumequeue.Survivor) {
-	qc.add(v.Position, 1, qc.cfg.footprintOf(int64(v.Size)), int64(v.Size))
-	qc.addIfTombstone(v.Offset, v.Position, int64(v.Size))
-}
-
-func (qc *queueCount) addIfTombstone(offset, position, size int64) {
-	if _, found := slices.BinarySearch(qc.tombstones, offset); found {
-		qc.fileOf(position).tombstones += size
-	}
-}
-
-func (qc *queueCount) addRun(r run) {
-	qc.add(r.position, r.end-r.first, r.copies, r.largest).originals += r.end - r.first
-	if isLight(qc.q.Key) {
-		qc.lightBytes += r.copies.entries - (r.end-r.first)*copyFixed
-	}
-}
-
-func (qc *queueCount) addUnit(u Unit) {
-	qc.addRun(qc.runOf(u))
-	qc.addIfTombstone(u.Offset, u.Position, int64(u.Size))
-}
-
-func (c *counting) runOf(u Unit) run {
-	size := int64(u.Size + copyFixed)
-	return run{first: u.Offset, end: u.Offset + 1, position: u.Position, copies: c.cfg.footprintOf(size), largest: size}
-}
-
-// addQueue adds the records of a need.
-func (c *counting) addQueue(e need) error {
-	qc := queueCount{counting: c, q: e.q, tombstones: c.latestRecords()[e.q].tombstones}
-	first := e.q.EachSurvivor(e.from, c.log.Written(), func(v consumequeue.Survivor) {
-		if e.includes(v.Offset) {
-			qc.addSurvivor(v)
-		}
-	})
-	stored := e.q.Bounds()
-	first = max(first, stored.Min)
-	dense := max(first, e.sparseTo)
-	if err := c.reader.eachUnitAt(e.q, e.listed(first, dense), qc.addUnit); err != nil {
-		return err
-	}
-	for i, part := range e.allowed(dense, stored.Max) {
-		if err := c.eachRun(runKey{q: e.q, part: i}, part.Min, part.Max, qc.addRun); err != nil {
-			return err
-		}
-	}
-	c.checkpoint += queueBytes(len(e.q.Key.Topic), stored.Max)
-	return qc.preferUnswept(e, first)
-}
-
-// eachRun calls f for the original records in a range of offsets. It reads only those that the last survey has not.
-func (c *counting) eachRun(key runKey, first, end int64, f func(run)) error {
-	single := func(u Unit) { f(c.runOf(u)) }
-	if end-first <= consumequeue.BlockUnits {
-		return c.reader.eachUnitIn(key.q, first, end, single)
-	}
-	known := c.known[key]
-	if len(known) > 0 && (known[0].first > first || known[len(known)-1].end > end) {
-		known = nil
-	}
-	runs := slices.DeleteFunc(slices.Clone(known), func(r run) bool { return r.end <= first })
-	next := first
-	if len(runs) > 0 {
-		next = runs[len(runs)-1].end
-	}
-	err := c.reader.eachUnitIn(key.q, next, end, func(u Unit) {
-		one := c.runOf(u)
-		if len(runs) == 0 || c.fileOf(runs[len(runs)-1].position) != c.fileOf(u.Position) {
-			runs = append(runs, one)
-			return
-		}
-		last := &runs[len(runs)-1]
-		last.end = one.end
-		last.copies.add(one.copies)
-		last.largest = max(last.largest, one.largest)
-	})
-	for _, r := range runs {
-		if r.first >= first {
-			f(r)
-		} else {
-			err = errors.Join(err, c.reader.eachUnitIn(key.q, first, r.end, single))
-		}
-	}
-	c.next[key] = runs
-	return err
-}
-
-// preferUnswept counts the copies of an unfinished step in place of their originals. The next step uses them.
-func (qc *queueCount) preferUnswept(e need, first int64) error {
-	var offsets []int64
-	for _, v := range e.q.Unswept() {
-		_, isTombstone := slices.BinarySearch(qc.tombstones, v.Offset)
-		if v.Offset >= first && e.includes(v.Offset) && !isTombstone {
-			qc.addSurvivor(v)
-			offsets = append(offsets, v.Offset)
-		}
-	}
-	return qc.reader.eachUnitAt(e.q, offsets, func(u Unit) {
-		saved := qc.runOf(u).copies
-		qc.add(u.Position, -1, footprint{-saved.entries, -saved.overhead}, 0).originals--
-	})
 }
 
 // addCompacted adds the compacted queues. For space, that includes the records that await their compaction.
@@ -292,7 +158,7 @@ func (c *counting) addCompacted(why DeletionReason) error {
 	c.tombstonesDue = nowMillis() - c.tombstonePass().Milliseconds()
 	for _, q := range c.dispatcher.compactedQueues() {
 		if why != DeletedForSpace {
-			q.EachSurvivor(0, c.log.Written(), (&queueCount{counting: c, q: q}).addSurvivor)
+			q.EachSurvivor(0, c.log.Written(), c.newQueueCount(q).addSurvivor)
 			continue
 		}
 		latest := c.latestRecords()[q]
@@ -348,7 +214,7 @@ func (c *counting) readWaiting(position int64) waitingRecord {
 	return waitingRecord{
 		size:      int64(len(record)),
 		later:     c.cfg.waitingCost(record),
-		fanOut:    fanOutOf(record),
+		fanOut:    c.cfg.fanOutOf(record),
 		isOutcome: isOutcomeTopic(destinationOf(record)),
 		resume:    c.cfg.resumeCostOf(record),
 	}
@@ -377,6 +243,7 @@ type survey struct {
 	pinnedState int64      // see load
 	postponed   int64      // see load
 	resumes     int64      // see load
+	consumed    int64      // see load
 	newReaders  int64      // see load
 	waiting     bool       // see load
 	fanOut      int64      // about the largest of a live record; see cost
@@ -395,6 +262,6 @@ type survey struct {
 type fileLoad struct {
 	copies     footprint // at the end of the log
 	originals  int64     // records that have never been copied
-	consumed   int64     // see load
 	tombstones int64     // bytes; see latestRecords
+	inLight    bitSet    // the records that light queues need, counted from the file's first
 }

@@ -39,6 +39,14 @@ func newFullGroup(name string, kind readerKind) *fullGroup {
 
 func (g *fullGroup) lightQueue() string { return "%LMQ%" + g.name }
 
+// topic returns what the group subscribes to.
+func (g *fullGroup) topic() string {
+	if g.kind == lightReader {
+		return g.lightQueue()
+	}
+	return "T"
+}
+
 func (h *fullHistory) lightQueues() (names []string) {
 	for _, g := range h.groups {
 		if g.kind == lightReader {
@@ -54,7 +62,7 @@ func (h *fullHistory) startGroup(g *fullGroup) {
 	}
 	h.rec.Op("start group %s", g.name)
 	cfg := pocketmq.ConsumerConfig{
-		Group: g.name, Subscriptions: all("T"), MaxReconsume: h.mix.MaxReconsume, Concurrency: 4,
+		Group: g.name, Subscriptions: all(g.topic()), MaxReconsume: h.mix.MaxReconsume, Concurrency: 4,
 		Pop:        g.kind == popReader || g.kind == orderlyPopReader,
 		Orderly:    g.kind.blocksQueue(),
 		LiteTopics: g.kind == liteReader,
@@ -62,7 +70,6 @@ func (h *fullHistory) startGroup(g *fullGroup) {
 	}
 	if g.kind == lightReader {
 		cfg.LightParent = "T"
-		cfg.Subscriptions = all(g.lightQueue())
 	}
 	g.consumer = consumer(h.t, h.c, cfg)
 }

@@ -146,6 +146,9 @@ func (h *fullHistory) drawOperations() (operations []func()) {
 	if h.rng.IntN(4) == 0 {
 		operations = append(operations, h.retireGroup)
 	}
+	if h.rng.IntN(4) == 0 {
+		operations = append(operations, h.replay)
+	}
 	for range h.rng.IntN(3) {
 		operations = append(operations, pick(h.rng, more))
 	}
@@ -317,6 +320,29 @@ func (h *fullHistory) outage() {
 	}
 	h.sleep(d / 2)
 	h.rec.Op("the outage ends")
+	h.setFailure("")
+}
+
+// replay lets consumed messages fill the broker, and resets all groups when an outage begins.
+func (h *fullHistory) replay() {
+	if lacksDisk := h.taken.Load() > 0; lacksDisk { // the resets could not be saved
+		return
+	}
+	h.startGroups()
+	for range 2 {
+		h.sendUntilRefused()
+		h.sleep(12 * time.Second)
+	}
+	failure := pick(h.rng, h.mix.Failures)
+	h.rec.Op("replay while all handlers return %s", failure)
+	h.setFailure(failure)
+	for _, g := range h.groups {
+		h.allowRepeats(g)
+		require.NoError(h.t, second(h.c.Admin().ResetOffsets(h.t.Context(), g.name, g.topic(), time.UnixMilli(1))))
+		h.sleep(time.Second)
+		h.allowRepeats(g)
+	}
+	h.sleep(time.Minute)
 	h.setFailure("")
 }
 
@@ -544,16 +570,7 @@ func (h *fullHistory) refill() {
 	h.stopGroups()
 	m := fullMessage{size: 32 << 10, route: h.mix.Routes[0], timing: atOnce}
 	wanted := h.limit / 2
-	if m.route != plainRoute { // it may take a copy for each queue
-		wanted /= int64(1 + max(len(h.lightQueues()), 1))
-	}
 	cost := m.size + h.mix.Keys*indexedKeyBytes
-	// The broker estimates the keys of those copies from the log's average, so the backlog must resemble the earlier messages.
-	if m.route != plainRoute && h.mix.Keys == manyKeys {
-		const storedKeyBytes = 3 + 18 // in the record, and in the smallest index files
-		m.size = h.mix.Bodies[0]
-		cost = m.size + manyKeys*storedKeyBytes
-	}
 	h.rec.Op("send a new backlog of %d KiB", wanted>>10)
 	for sent := int64(0); sent < wanted; sent += int64(cost) {
 		if !h.within(deadline, func() bool { return h.send(m, 1) }) {

@@ -118,7 +118,7 @@ func resumeRetries(t *testing.T, liteTopic string, lightQueues ...string) {
 
 func TestADiscardedTransactionKeepsTheRoomForItsLightQueues(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		const size, copies = 200 << 10, 3
+		const size, queues, queueBytes = 200 << 10, 1000, 550
 		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
 		checkedProducer(t, r.c, pocketmq.TransactionUnknown)
 		// fits sends until the broker is full, and deletes those messages again.
@@ -134,8 +134,8 @@ func TestADiscardedTransactionKeepsTheRoomForItsLightQueues(t *testing.T) {
 			require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), "filler"))
 			return bytes
 		}
-		prepareRaw(t, r.c, "T", strings.Repeat("x", size), message.PropInnerMultiDispatch, "%LMQ%a,%LMQ%b,%LMQ%c")
-		limit := smallLimit*2/3 - (1+copies)*size // a third is for the shares and the broker's other files
+		prepareRaw(t, r.c, "T", strings.Repeat("x", size), message.PropInnerMultiDispatch, "%LMQ%"+strings.Join(numbers(queues), ",%LMQ%"))
+		limit := smallLimit*2/3 - size - queues*queueBytes // a third is for the shares and the broker's other files
 		assert.Less(t, fits(), limit, "discarded")
 
 		var failure atomic.Pointer[error]
@@ -151,6 +151,6 @@ func TestADiscardedTransactionKeepsTheRoomForItsLightQueues(t *testing.T) {
 		assert.Less(t, fits(), limit, "after a restart")
 
 		require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), message.DLQTopic("resumer")))
-		assert.Greater(t, fits(), limit+copies*size)
+		assert.Greater(t, fits(), limit+queues*queueBytes)
 	})
 }

@@ -448,8 +448,8 @@ func TestAResumedTransactionIsAdmittedWithItsLightQueues(t *testing.T) {
 			CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 				return undecided(ctx)
 			}})
-		m := &pocketmq.Message{Topic: "T", Body: make([]byte, 60<<10)}
-		for _, name := range numbers(20) {
+		m := &pocketmq.Message{Topic: "T", Body: make([]byte, 1<<10)}
+		for _, name := range numbers(1000) {
 			m.LightQueues = append(m.LightQueues, "%LMQ%"+name)
 		}
 		sent, err := p.SendInTransaction(t.Context(), m, undecided)
@@ -468,19 +468,20 @@ func TestAResumedTransactionIsAdmittedWithItsLightQueues(t *testing.T) {
 // The log stays so small that only its light queues bring the limit near.
 func TestManyLightQueuesCountInASmallLog(t *testing.T) {
 	t.Parallel()
+	const checkpointed = 64 // bytes of a moved message for each of its queues
 	for _, delay := range []time.Duration{0, time.Hour} {
 		for _, restarts := range []bool{false, true} {
 			t.Run(fmt.Sprintf("delay %v, restarts %v", delay, restarts), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{})})
 					p := producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
-					m := &pocketmq.Message{Topic: "T", Body: make([]byte, 20<<10), Delay: delay}
-					for _, name := range numbers(40) {
+					m := &pocketmq.Message{Topic: "T", Body: []byte("x"), Delay: delay}
+					for _, name := range numbers(200) {
 						m.LightQueues = append(m.LightQueues, "%LMQ%"+name)
 					}
 					var err error
 					for sent := 0; err == nil; sent++ {
-						require.Less(t, sent*40*len(m.Body), smallLimit*5/6)
+						require.Less(t, sent*len(m.LightQueues)*checkpointed, smallLimit*5/6)
 						if restarts {
 							require.NoError(t, r.c.Master("broker-a").Close())
 							require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))

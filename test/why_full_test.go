@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -67,11 +68,11 @@ func offeredKiB(t *testing.T, refusal string) int {
 	return kib
 }
 
-func TestAFullBrokerCountsTheReservedCopies(t *testing.T) {
+func TestAFullBrokerCountsItsLightQueues(t *testing.T) {
 	t.Parallel()
 	const (
 		unread = `, such as topic T's %LMQ%u\d+, which has no subscription: consume them, or delete those light queues \(Admin.DeleteTopic\)`
-		rival  = 1100 // KiB: more than the records of T, and less than those with their copies
+		rival  = 1100 // KiB: less than T takes
 	)
 	inboxes := inboxNames(0, 200)
 	toAll := func(int) pocketmq.Message { return pocketmq.Message{LightQueues: inboxes} }
@@ -145,17 +146,18 @@ func TestAFullBrokerCountsTheReservedCopies(t *testing.T) {
 	}
 }
 
-func TestAFullBrokerCountsTheCopiesOfDiscardedTransactions(t *testing.T) {
+func TestAFullBrokerCountsTheLightQueuesOfDiscardedTransactions(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newUnreadRig(t)
 		unknown := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
+		const queues = 700
 		for range 5 {
-			require.NoError(t, second(r.p.SendInTransaction(t.Context(), withBody(pocketmq.Message{LightQueues: inboxNames(0, 20)}), unknown)))
+			require.NoError(t, second(r.p.SendInTransaction(t.Context(), withBody(pocketmq.Message{LightQueues: inboxNames(0, queues)}), unknown)))
 		}
 		time.Sleep(20 * time.Minute)
 		refusal := r.refusal(unreadBody, func(int) pocketmq.Message { return pocketmq.Message{} })
 		assert.Contains(t, refusal, "5 discarded transactions in topic "+message.DiscardedTransactionTopic)
-		assert.InEpsilon(t, 5*21*unreadBody>>10, offeredKiB(t, refusal), 0.1)
+		assert.InEpsilon(t, 5*(unreadBody+queues*retain.NameBytes)>>10, offeredKiB(t, refusal), 0.1)
 	})
 }
 

@@ -86,8 +86,12 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			holds[store.QueueID{Topic: parent, ID: id}] = holdAll
 			span += end - from
 		}
+		tolerated := held / 4              // finished messages that are not worth a list
+		if p.replacements.outcomesWait() { // an outcome must release the record of its message
+			tolerated = 0
+		}
 		// Without KeepUnconsumed, other groups have no holds, and may still read the messages in a gap.
-		if !p.Meta.KeepsUnconsumed() || held > maxListed || span <= held+held/4 {
+		if !p.Meta.KeepsUnconsumed() || held > maxListed || span <= held+tolerated {
 			continue
 		}
 		if needed, ok := l.offsets(backlogs); ok {

@@ -47,7 +47,7 @@ type reason struct {
 // holder is something that takes space, and what frees it.
 type holder struct {
 	what, remedy string
-	bytes        int64 // an estimate of its part of the limit: what is written, and what is reserved for copies
+	bytes        int64 // an estimate of its part of the limit: what is written, and what is reserved
 }
 
 const (
@@ -169,14 +169,11 @@ func (p *Policy) poppedHolders(readers []reader) (list []holder) {
 
 // lightHolders returns the backlogs of all light queues as one holder, because they share their messages.
 func (p *Policy) lightHolders(readers []reader) []holder {
-	var messages, bytes int64
-	longest := make(map[string]reader) // by light queue, whose readers share the copies
+	var messages, records int64 // records counts the bytes of a message once for each queue
+	longest := make(map[string]reader) // by light queue
 	for _, r := range readers {
 		if isPlainLightQueue(r.queue.Topic) && r.lag > longest[r.queue.Topic].lag {
 			longest[r.queue.Topic] = r
-		}
-		if n := p.keptForLightQueues(r); n > 0 {
-			bytes += p.backlogBytes(r, n)
 		}
 	}
 	if len(longest) == 0 {
@@ -186,9 +183,9 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 	var most int64
 	for _, name := range slices.Sorted(maps.Keys(longest)) {
 		r := longest[name]
-		size := p.backlogBytes(r, r.lag)
+		size := r.lag * p.meanSize(r.queue, r.next)
 		messages += r.lag
-		bytes += size
+		records += size
 		if size > most {
 			example, most = r, size
 		}
@@ -196,7 +193,10 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 	name := example.queue.Topic
 	if v, ok := p.firstKept(example); ok {
 		name = fmt.Sprintf("topic %s's %s", v.Topic(), name)
+		sharers := min(max(lightQueueCount(v), 1), int64(len(longest)))
+		records = max(records/sharers, most)
 	}
+	bytes := records + messages*entryBytes + int64(len(longest))*NameBytes
 	what := fmt.Sprintf("%s messages in %d light queues, such as %s", p.keeps(messages), len(longest), name)
 	if example.group == "" {
 		what += ", which has no subscription"

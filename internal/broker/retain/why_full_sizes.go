@@ -4,31 +4,36 @@ import (
 	"bytes"
 
 	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
-	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// Estimates of what messages take of a limit: their records, and the copy that the store reserves
+// Estimates of what messages take of a limit: their records, and what the store reserves
 // for each light queue and lite topic. See docs/internals/space.md.
 
 // The size of a backlog is estimated from this many runs of messages.
 const sampleRuns, sampleRun = 4, 8
 
+// entryBytes is about what a message takes in one light queue, in the consume queue and the checkpoints.
+const entryBytes = 100
+
 // PendingBytes returns what a record takes that has yet to enter the queues of a topic.
 func PendingBytes(v message.View, topic string) int64 {
-	return int64(len(v)) * (1 + futureCopies(v, topic))
+	return int64(len(v)) + futureQueues(v, topic)*NameBytes
 }
 
-// futureCopies returns the number of light queues and lite topics that a record for a topic has yet to enter.
+// futureQueues returns the number of light queues and lite topics that a record for a topic has yet to enter.
 // A retry or a dead letter enters none, unless it is a discarded transaction, which can be resumed.
-func futureCopies(v message.View, topic string) int64 {
-	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
-	if len(names) == 0 {
+func futureQueues(v message.View, topic string) int64 {
+	if _, isDiscarded := discarded.Of(v); message.HoldsCopies(topic) && !isDiscarded {
 		return 0
 	}
-	_, isDiscarded := discarded.Of(v)
-	if message.HoldsCopies(topic) && !isDiscarded {
+	return lightQueueCount(v)
+}
+
+func lightQueueCount(v message.View) int64 {
+	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+	if len(names) == 0 {
 		return 0
 	}
 	return 1 + int64(bytes.Count(names, []byte{','}))
@@ -38,15 +43,14 @@ func futureCopies(v message.View, topic string) int64 {
 func (p *Policy) backlogBytes(r reader, n int64) int64 {
 	topic := r.queue.Topic
 	size := n * p.meanSize(r.queue, r.next)
-	readsOnlyLite := lite.IsQueue(topic) && !r.repeated && !p.Meta.HasOffsets(r.group, lite.Topic(topic).Owner())
 	switch {
-	case readsOnlyLite: // its group has no reader that counts the originals in the parent
-		return 2*size + NameBytes
+	case r.repeated: // the reader of the parent counts the records
+		return n*entryBytes + NameBytes
 	case message.IsLightQueue(topic):
-		return size + NameBytes
+		return size + n*entryBytes + NameBytes
 	case message.HoldsCopies(topic):
 		if v, ok := p.firstKept(r); ok {
-			return size * (1 + futureCopies(v, topic))
+			return size + n*futureQueues(v, topic)*NameBytes
 		}
 	}
 	return size
