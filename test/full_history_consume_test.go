@@ -104,7 +104,7 @@ func (h *fullHistory) toggleGroup() {
 	}
 }
 
-// retiredGroup is the group of retireGroup. It has no model.
+// retiredGroup begins the names of the groups that have no model.
 const retiredGroup = "retired"
 
 // retireGroup fills the broker with the retries of a further group, and then gives up its backlog.
@@ -128,6 +128,34 @@ func (h *fullHistory) retireGroup() {
 	h.sleep(5 * time.Second)
 	_ = co.Close() // a full broker may not take its last outcomes
 	require.NoError(h.t, deletions[call]())
+}
+
+// addLiteGroups starts further lite groups at a full broker, which may refuse them, and deletes them later.
+func (h *fullHistory) addLiteGroups() {
+	if lacksDisk := h.taken.Load() > 0; lacksDisk { // the groups could not be saved
+		return
+	}
+	h.stopGroups()
+	h.sendUntilRefused()
+	added := make(map[string]*pocketmq.Consumer)
+	for i := range 1 + h.rng.IntN(6) {
+		name := fmt.Sprint(retiredGroup, i)
+		co, err := h.c.StartConsumer(h.t.Context(), pocketmq.ConsumerConfig{
+			Group: name, LiteTopics: true, Subscriptions: all("T"),
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
+		})
+		h.rec.Op("add lite group %s: %v", name, err)
+		if err != nil {
+			require.ErrorIs(h.t, err, pocketmq.ErrDiskFull)
+			continue
+		}
+		added[name] = co
+	}
+	h.sleep(20 * time.Second)
+	for _, name := range slices.Sorted(maps.Keys(added)) {
+		_ = added[name].Close() // a full broker may not take its last acknowledgements
+		require.NoError(h.t, h.c.Admin().DeleteGroup(h.t.Context(), name))
+	}
 }
 
 // allowRepeats notes that the messages which some groups have seen may be delivered again.

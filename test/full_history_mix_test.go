@@ -130,7 +130,7 @@ func drawFullMix(rng *rand.Rand) fullMix {
 		Timings:      someOf(rng, 3, atOnce, atOnce, afterLevel, afterTimer, inTransaction, inOpenTransaction),
 		Failures:     someOf(rng, 3, plainFailure, retryInFailure, deadLetterFailure),
 		Faults:       someOf(rng, 2, failAll, failOne, stopGroups, killBroker, changeLimit, passWaiting, clearLetters),
-		LiteNames:    pick(rng, []int{1, 4, 8, 40}),
+		LiteNames:    pick(rng, []int{1, 4, 8, 40, 1 << 20}),
 		Batches:      rng.IntN(3) > 0,
 		Bursts:       rng.IntN(2) == 0,
 		RetryLevels:  []time.Duration{time.Second, time.Second, 10 * time.Second, 30 * time.Second, time.Minute},

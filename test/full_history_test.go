@@ -149,6 +149,9 @@ func (h *fullHistory) drawOperations() (operations []func()) {
 	if h.rng.IntN(4) == 0 {
 		operations = append(operations, h.replay)
 	}
+	if slices.Contains(h.mix.Routes, liteRoute) && h.rng.IntN(2) == 0 {
+		operations = append(operations, h.addLiteGroups)
+	}
 	for range h.rng.IntN(3) {
 		operations = append(operations, pick(h.rng, more))
 	}
@@ -219,7 +222,7 @@ func (h *fullHistory) onEvent(e pocketmq.Event) {
 		switch {
 		case mayExpire && i >= 0:
 			h.groups[i].expired += int(e.Messages)
-		case !mayExpire || e.Group != retiredGroup:
+		case !mayExpire || !strings.HasPrefix(e.Group, retiredGroup):
 			h.violateLocked("messages are lost: %+v", e)
 		}
 	}

@@ -29,11 +29,14 @@ type Service struct {
 	Config
 	turn slowlock.Mutex // held for a whole change of subscriptions
 	wake chan struct{}  // one slot: see Wake
+
+	admissions admissions
 }
 
 // New registers the handlers with mux.
 func New(mux node.Mux, cfg Config) *Service {
 	s := &Service{Config: cfg, turn: slowlock.New(), wake: make(chan struct{}, 1)}
+	s.admissions = admissions{turn: slowlock.New(), joining: make(map[joiner]time.Time)}
 	node.Handle(mux, s.sync, access.Consume, node.MasterOnly)
 	node.Handle(mux, s.brokerInfo, access.Admin)
 	node.Handle(mux, s.listLightQueues, access.Admin, node.MasterOnly)

@@ -119,14 +119,16 @@ func (s *Service) checkGroup(ctx context.Context, q *protocol.SyncLiteRequest, s
 		return protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics, or a reset has given it offsets in one: "+
 			"use another group, or first bind it to topic %s (GroupUpdate.Lite, attribute %s)%s", q.Group, q.Topic, lite.AttrParent, wildcardAdvice(q))
 	case settings.Parent == "":
-		return s.checkBinding(ctx, q.Group, q.Topic)
+		if err := s.checkBinding(ctx, q.Group, q.Topic); err != nil {
+			return err
+		}
 	case settings.Parent != q.Topic:
 		return errOtherParent(q.Group, settings.Parent, q.Topic)
 	case q.Wildcard && !settings.Wildcard:
 		return protocol.Errorf(protocol.InvalidParameter, "the clients of group %s subscribe to single lite topics: "+
 			"use another group, or set %s", q.Group, wildcardSetting)
 	}
-	return nil
+	return s.checkRoom(ctx, q.Group, q.Topic)
 }
 
 const wildcardSetting = "LiteGroup.Wildcard (attribute lite.sub.wildcard)"

@@ -33,6 +33,11 @@ func (s *Service) PrepareBinding(ctx context.Context, group, parent string) erro
 	if err := s.checkBinding(ctx, group, parent); err != nil {
 		return err
 	}
+	if !s.IsBound(group, parent) {
+		if err := s.checkRoom(ctx, group, parent); err != nil {
+			return err
+		}
+	}
 	s.ReportBinding(group, parent)
 	return nil
 }

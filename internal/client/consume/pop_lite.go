@@ -2,6 +2,7 @@ package consume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -59,7 +60,8 @@ func (bc *brokerCalls) checkLite(ctx context.Context, topic string) error {
 		Group: bc.cfg.Group, Topic: topic, ClientID: bc.cfg.ClientID, Replace: true, Wildcard: true, CheckOnly: true,
 	})
 	return node.Each(popQueues(route), func(q message.Queue) error {
-		if err := bc.callMaster(ctx, q.BrokerName, popTimeout, check); client.ErrorCode(err) == protocol.InvalidParameter {
+		err := bc.callMaster(ctx, q.BrokerName, popTimeout, check)
+		if client.ErrorCode(err) == protocol.InvalidParameter || errors.Is(err, protocol.ErrDiskFull) {
 			return fmt.Errorf("topic %q: %w", topic, err)
 		}
 		return nil
