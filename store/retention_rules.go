@@ -29,7 +29,8 @@ type Rule struct {
 	// It has no effect on a compacted queue.
 	Within []Range
 	// NewReaders is the number of readers of a held light queue for which the owner has yet to store
-	// an offset. Sends leave the room for those offsets.
+	// an offset. Sends leave the room for those offsets. In queue 0 of another topic, it is the number
+	// of readers that each new lite topic of that parent gets.
 	NewReaders int
 }
 

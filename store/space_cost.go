@@ -2,8 +2,10 @@ package store
 
 import (
 	"bytes"
+	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
@@ -171,11 +173,25 @@ func lightQueuesOf(record message.View) []byte {
 	return names
 }
 
+// liteQueueOf returns the lite topic among those, or "".
+func liteQueueOf(record message.View) string {
+	for name := range strings.SplitSeq(string(lightQueuesOf(record)), ",") {
+		if lite.IsQueue(name) {
+			return strings.Clone(name)
+		}
+	}
+	return ""
+}
+
 // fanOutOf returns how many times its size a message adds to the directory later, for its light
 // queues and in index entries. It rounds up.
 func (c *Config) fanOutOf(record message.View) int64 {
 	size := int64(len(record))
-	return (c.lightCostOf(record) + furtherKeyBytes(record) + size - 1) / size
+	later := c.lightCostOf(record) + furtherKeyBytes(record)
+	if record.SysFlag()&message.FlagLightQueues == 0 { // it waits, so worstLoad may not know its queues
+		later += (unknownReaders - 1) * readerCost(lightQueuesOf(record))
+	}
+	return (later + size - 1) / size
 }
 
 // destinationOf returns the topic in which a message is delivered.

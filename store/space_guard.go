@@ -18,7 +18,7 @@ const maxLargestRecord = 64 << 20
 // thus counts them before the log takes about a hundredth of the space.
 const unknownFanOut = 64
 
-// What worstLoad assumes for each light queue: its Rule.NewReaders, and the length of its name.
+// What is assumed for a light queue without a survey: its Rule.NewReaders, and the length of its name.
 const (
 	unknownReaders    = 16
 	unknownNameLength = 64

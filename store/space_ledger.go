@@ -108,7 +108,8 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	if l.mu.state == nil {
 		return nil
 	}
-	k.later += k.perReader * max(l.mu.state.load.newReaders-1, 0)
+	readers := max(l.mu.state.load.newReaders, 1)
+	k.later += k.perReader * (readers - 1)
 	checked := k // a share is only certain to hold the records, without their keys
 	k.bytes += k.keys
 	if p == ForMessage {
@@ -116,6 +117,9 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	}
 	if err := l.checkLocked(checked, p, opt.Serves); err != nil {
 		return err
+	}
+	if p == ForMessage && k.perReader > 0 { // only a survey knows the readers of a new queue
+		k.later += l.newQueueBytes(b) * max(unknownReaders-readers, 0)
 	}
 	last := &l.mu.unseen[len(l.mu.unseen)-1]
 	last.add(admitted{cost: k, largestBatch: k.keptBytes(), end: end})

@@ -1,6 +1,11 @@
 package store
 
-import "context"
+import (
+	"bytes"
+	"context"
+
+	"github.com/pocketmq/pocketmq/message"
+)
 
 // A new reader stores an offset in each light queue. Sends leave that room only for the readers that exist.
 
@@ -35,18 +40,30 @@ func (s *Store) readerBytes(queues []string) (total int64) {
 	return total
 }
 
+// newQueueBytes returns the cost of one reader in each light queue that a batch names, and that does not exist yet.
+func (l *ledger) newQueueBytes(b *Batch) (total int64) {
+	for _, r := range b.records {
+		for name := range bytes.SplitSeq(lightQueuesOf(message.View(b.buf[r.at:r.at+r.size])), []byte{','}) {
+			if len(name) > 0 && l.queues.Find(string(name), 0) == nil {
+				total += consumerBytes(len(name))
+			}
+		}
+	}
+	return total
+}
+
 // admitMetadata checks the limits for a growth of the owner's files. A small one always passes, so that it can help to drain a full disk.
-func (l *ledger) admitMetadata(bytes int64, p Purpose) error {
+func (l *ledger) admitMetadata(size int64, p Purpose) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	state := l.stateLocked()
 	for _, lim := range state.limits {
-		if p == ForCleaning && lim.ofDir || bytes <= lim.unit()/2 {
+		if p == ForCleaning && lim.ofDir || size <= lim.unit()/2 {
 			continue
 		}
-		ld, floor := state.load, bytes+lim.unit()
+		ld, floor := state.load, size+lim.unit()
 		if p != ForCleaning {
-			floor = bytes + ld.debt + ld.consumed + ld.resumes + lim.shares(ld).below(p)
+			floor = size + ld.debt + ld.consumed + ld.resumes + lim.shares(ld).below(p)
 		}
 		if lim.free < floor {
 			l.mu.refusal = refusal{extra: max(floor-lim.reserved(ld), 0), at: nowMillis()}

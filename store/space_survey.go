@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
@@ -35,6 +36,7 @@ type waitingRecord struct {
 	size, later int64
 	fanOut      int64
 	isOutcome   bool
+	liteTopic   string      // the queue of the one that it will enter, or ""
 	resume      *resumeCost // of the retry of a discarded transaction
 }
 
@@ -83,6 +85,7 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 		}
 	}
 	c.addPins(pins)
+	c.addFutureReaders(rules)
 	if why == DeletedForSpace {
 		if err := c.addDiscarded(needs); err != nil {
 			return nil, err
@@ -113,8 +116,23 @@ func lightFirst(needs []need) []need {
 // addNewReaders adds the offsets that the readers of light queues have yet to store.
 func (c *counting) addNewReaders(rules map[QueueID]Rule) {
 	for id, rule := range rules {
-		c.owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
+		if isLight(consumequeue.Key(id)) {
+			c.owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
+		}
 		c.newReaders = max(c.newReaders, int64(rule.NewReaders))
+	}
+}
+
+// addFutureReaders does so for the lite topics that waiting records will begin. Their later cost has one reader. It follows addPins.
+func (c *counting) addFutureReaders(rules map[QueueID]Rule) {
+	counted := make(map[string]bool)
+	for _, w := range c.mu.waiting {
+		if w.liteTopic == "" || counted[w.liteTopic] || c.queues.Find(w.liteTopic, 0) != nil {
+			continue
+		}
+		counted[w.liteTopic] = true
+		readers := rules[QueueID{Topic: lite.Topic(w.liteTopic).Owner()}].NewReaders
+		c.owed += int64(max(readers-1, 0)) * consumerBytes(len(w.liteTopic))
 	}
 }
 
@@ -216,6 +234,7 @@ func (c *counting) readWaiting(position int64) waitingRecord {
 		later:     c.cfg.waitingCost(record),
 		fanOut:    c.cfg.fanOutOf(record),
 		isOutcome: isOutcomeTopic(destinationOf(record)),
+		liteTopic: liteQueueOf(record),
 		resume:    c.cfg.resumeCostOf(record),
 	}
 }

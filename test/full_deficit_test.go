@@ -33,6 +33,8 @@ type deficitRig struct {
 	p    *pocketmq.Producer
 	size atomic.Int64 // of the disk
 	log  warningLines
+
+	measurement atomic.Int64 // the time.Duration that it takes to measure the disk
 }
 
 func newDeficitRig(t *testing.T) *deficitRig {
@@ -40,7 +42,10 @@ func newDeficitRig(t *testing.T) *deficitRig {
 	r.size.Store(12 << 20)
 	broker := pocketmq.BrokerConfig{
 		MinFreeBytes: 1 << 20, CommitLogFileSize: 64 << 10, TransactionMaxChecks: 1, Logger: r.log.logger(),
-		FreeBytes: func(dir string) (int64, error) { return max(r.size.Load()-diskUsage(dir), 0), nil },
+		FreeBytes: func(dir string) (int64, error) {
+			defer time.Sleep(time.Duration(r.measurement.Load()))
+			return max(r.size.Load()-diskUsage(dir), 0), nil
+		},
 	}
 	r.c = run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: pair(0, broker)})
 	receiving(t, r.c, "T")

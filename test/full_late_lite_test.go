@@ -17,7 +17,8 @@ import (
 // lateLiteRig is a small disk on which each message has its own lite topic.
 type lateLiteRig struct {
 	*deficitRig
-	sent int
+	sent  int
+	delay time.Duration // of the messages
 }
 
 func newLateLiteRig(t *testing.T) *lateLiteRig {
@@ -29,7 +30,7 @@ func newLateLiteRig(t *testing.T) *lateLiteRig {
 
 func (r *lateLiteRig) send() error {
 	r.sent++
-	return second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: fmt.Sprintf("%064d", r.sent), Body: []byte("x")}))
+	return second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: fmt.Sprintf("%064d", r.sent), Delay: r.delay, Body: []byte("x")}))
 }
 
 // fill leaves a backlog for the ordinary group "stopped".
@@ -128,15 +129,24 @@ func TestLiteGroupsThatAreDeclaredLateStartWhileTheirOffsetsFit(t *testing.T) {
 }
 
 func TestLiteGroupsThatWereDeclaredInTimeStartOnAFullDisk(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	type timing struct{ delay, measurement time.Duration }
+	eachInBubble(t, map[string]timing{
+		"at once":           {},
+		"delayed":           {delay: time.Minute},
+		"slow measurements": {measurement: 20 * time.Millisecond},
+	}, func(t *testing.T, tc timing) {
 		r := newLateLiteRig(t)
+		r.delay = tc.delay
+		r.measurement.Store(int64(tc.measurement))
 		groups := lateGroups(6)
 		for _, group := range groups {
 			require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), group, "T"))
 		}
 		r.fill()
+		time.Sleep(2 * tc.delay)
 		require.Empty(t, r.startAtOnce(groups))
 		r.requireDrained()
+		assert.NotContains(t, r.log.String(), uncleanableWarning)
 	})
 }
 

@@ -111,6 +111,11 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 				rules[r.queue] = rule
 			}
 		}
+		for parent, readers := range p.liteSubscribers() {
+			rule := rules[store.QueueID{Topic: parent}]
+			rule.NewReaders = readers
+			rules[store.QueueID{Topic: parent}] = rule
+		}
 	}
 	for k, from := range popped {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
