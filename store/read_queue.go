@@ -61,7 +61,7 @@ func (s *Store) LightQueueCount() int { return s.queues.Light() }
 type Unit struct {
 	Offset   int64
 	Position int64 // of the record in the log
-	Size     int   // of the record in bytes; 0 if it is lost, see [PlanSalvage]
+	Size     int   // of the record in bytes, and 2 for each further queue of a moved one; 0 if it is lost, see [PlanSalvage]
 	TagsCode int64 // hash of the tag; in message.ScheduleTopic, the due time in Unix milliseconds
 }
 
