@@ -30,13 +30,13 @@ func (s *Service) CheckUnnamed(topic string) error {
 
 // PrepareBinding precedes an update of a group. It checks the next parent, which may be "", and reports what the group loses.
 func (s *Service) PrepareBinding(ctx context.Context, group, parent string) error {
-	if err := s.checkBinding(ctx, group, parent); err != nil {
-		return err
-	}
-	if !s.IsBound(group, parent) {
+	if !s.IsBound(group, parent) { // first, because it may delete entries of lite topics that checkBinding relies on
 		if err := s.checkRoom(ctx, group, parent); err != nil {
 			return err
 		}
+	}
+	if err := s.checkBinding(ctx, group, parent); err != nil {
+		return err
 	}
 	s.ReportBinding(group, parent)
 	return nil
