@@ -155,3 +155,27 @@ func TestAStepUsesTheSharedCopiesOfAnUnfinishedOne(t *testing.T) {
 		assertOffsets(t, d.Store, map[string][]int64{"T": {0, 1, 2, 3}, lightA: {0, 1, 2, 3}, lightB: {0, 1, 2, 3}})
 	})
 }
+
+// A step writes the copies queue by queue, so the records of a light queue then alternate between files.
+func TestAMoveDoesNotEnlargeTheLiveBytesOfLightQueues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLogDisk(t, func(cfg *Config) {
+			cfg.Rules = func() map[QueueID]Rule {
+				return map[QueueID]Rule{{Topic: "T"}: {Hold: true}, {Topic: "T", ID: 1}: {Hold: true}, {Topic: lightA}: {Hold: true}}
+			}
+		})
+		for i := range 2000 {
+			appendRecords(t, d.Store, withLight(record("T", i%2, "x", ""), "a"))
+		}
+		end := d.Positions().Written
+		d.put("garbage", 60, 64)
+		d.leave(2000)
+		before := d.guard.ledger.state().load.live
+		for range 10 {
+			require.NoError(t, d.step(nil))
+		}
+		require.Greater(t, d.Positions().Min, end)
+		d.leave(2000)
+		assert.InEpsilon(t, before, d.guard.ledger.state().load.live, 0.03)
+	})
+}

@@ -32,6 +32,9 @@ type Rule struct {
 	// an offset. Sends leave the room for those offsets. In queue 0 of another topic, it is the number
 	// of readers that each new lite topic of that parent gets.
 	NewReaders int
+	// UnadmittedReaders, in queue 0 of a parent, is the number of further readers that hold its lite topics,
+	// but store no offset before [Store.AdmitReaders]. Sends leave the room for them, and for one more.
+	UnadmittedReaders int
 }
 
 func (r Rule) heldFrom() int64 {

@@ -108,7 +108,7 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	if l.mu.state == nil {
 		return nil
 	}
-	readers := max(l.mu.state.load.newReaders, 1)
+	readers := max(l.mu.state.load.readers.most, 1)
 	k.later += k.perReader * (readers - 1)
 	checked := k // a share is only certain to hold the records, without their keys
 	k.bytes += k.keys

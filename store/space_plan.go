@@ -33,7 +33,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 	ld := load{
 		debt: peak + s.owed, largest: s.largest, gain: s.withKeys(peak - slices.Max(growth[reach:])),
 		outcomes: s.withMostKeys(s.outcomes), postponed: s.postponed, pinnedState: s.pinnedState, resumes: s.resumes, waiting: s.waiting,
-		newReaders: s.newReaders, consumed: s.consumed,
+		readers: s.readers, consumed: s.consumed,
 	}
 	var newFiles int64
 	for i, file := range s.loads {

@@ -61,9 +61,8 @@ type load struct {
 	// resumes is the debt that resuming the discarded transactions adds. It causes no deficit,
 	// because it includes those that are resumed but not yet consumed.
 	resumes int64
-	// newReaders is the largest Rule.NewReaders. A message may begin a light queue with as many.
-	newReaders int64
-	// consumed is the debt that an offset reset or a subscription can add. Deleting the consumed records ends it.
+	readers readerLoad
+	// consumed is the debt that an offset reset, a subscription or Store.AdmitReaders can add.
 	consumed int64
 	waiting  bool // some of the live records have yet to enter their queues
 }

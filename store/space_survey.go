@@ -4,7 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
@@ -77,7 +76,6 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 			return nil, err
 		}
 	}
-	c.addNewReaders(rules)
 	c.addConsumed()
 	if why == DeletedForSpace || why == DeletedForCompaction { // other deletions have them compacted regardless of their size
 		if err := c.addCompacted(why); err != nil {
@@ -85,7 +83,7 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 		}
 	}
 	c.addPins(pins)
-	c.addFutureReaders(rules)
+	c.addReaders(rules)
 	if why == DeletedForSpace {
 		if err := c.addDiscarded(needs); err != nil {
 			return nil, err
@@ -111,29 +109,6 @@ func lightFirst(needs []need) []need {
 		}
 	}
 	return append(light, others...)
-}
-
-// addNewReaders adds the offsets that the readers of light queues have yet to store.
-func (c *counting) addNewReaders(rules map[QueueID]Rule) {
-	for id, rule := range rules {
-		if isLight(consumequeue.Key(id)) {
-			c.owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
-		}
-		c.newReaders = max(c.newReaders, int64(rule.NewReaders))
-	}
-}
-
-// addFutureReaders does so for the lite topics that waiting records will begin. Their later cost has one reader. It follows addPins.
-func (c *counting) addFutureReaders(rules map[QueueID]Rule) {
-	counted := make(map[string]bool)
-	for _, w := range c.mu.waiting {
-		if w.liteTopic == "" || counted[w.liteTopic] || c.queues.Find(w.liteTopic, 0) != nil {
-			continue
-		}
-		counted[w.liteTopic] = true
-		readers := rules[QueueID{Topic: lite.Topic(w.liteTopic).Owner()}].NewReaders
-		c.owed += int64(max(readers-1, 0)) * consumerBytes(len(w.liteTopic))
-	}
 }
 
 // addConsumed adds what the records that no rule holds would cost if an offset reset or a subscription did.
@@ -263,7 +238,7 @@ type survey struct {
 	postponed   int64      // see load
 	resumes     int64      // see load
 	consumed    int64      // see load
-	newReaders  int64      // see load
+	readers     readerLoad // see load
 	waiting     bool       // see load
 	fanOut      int64      // about the largest of a live record; see cost
 	keyDensity  float64    // bytes of key index per byte of log
@@ -283,4 +258,6 @@ type fileLoad struct {
 	originals  int64     // records that have never been copied
 	tombstones int64     // bytes; see latestRecords
 	inLight    bitSet    // the records that light queues need, counted from the file's first
+
+	lastQueue *consumequeue.Queue // that has added records; a survey counts one queue at a time
 }

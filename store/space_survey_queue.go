@@ -14,7 +14,6 @@ type queueCount struct {
 	q          *consumequeue.Queue
 	light      bool
 	compacted  bool
-	last       *fileLoad
 	tombstones []int64 // see latestRecords
 	// unswept has the copies of an unfinished step, by offset. The next step uses them in place of their originals.
 	unswept []consumequeue.Survivor
@@ -56,8 +55,8 @@ func (c *counting) addQueue(e need) error {
 
 func (qc *queueCount) add(position, records int64, copies footprint, largest int64) *fileLoad {
 	file := qc.fileOf(position)
-	if file != qc.last { // each step ends with a sweep of the queue
-		qc.last = file
+	if file.lastQueue != qc.q { // each step ends with a sweep of the queue
+		file.lastQueue = qc.q
 		file.copies.add(qc.cfg.sweepOf(len(qc.q.Key.Topic)))
 	}
 	file.copies.add(copies)

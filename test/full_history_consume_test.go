@@ -41,7 +41,7 @@ func (g *fullGroup) lightQueue() string { return "%LMQ%" + g.name }
 
 // topic returns what the group subscribes to.
 func (g *fullGroup) topic() string {
-	if g.kind == lightReader {
+	if g.kind.route() == lightRoute {
 		return g.lightQueue()
 	}
 	return "T"
@@ -49,7 +49,7 @@ func (g *fullGroup) topic() string {
 
 func (h *fullHistory) lightQueues() (names []string) {
 	for _, g := range h.groups {
-		if g.kind == lightReader {
+		if g.kind.route() == lightRoute {
 			names = append(names, g.lightQueue())
 		}
 	}
@@ -63,12 +63,12 @@ func (h *fullHistory) startGroup(g *fullGroup) {
 	h.rec.Op("start group %s", g.name)
 	cfg := pocketmq.ConsumerConfig{
 		Group: g.name, Subscriptions: all(g.topic()), MaxReconsume: h.mix.MaxReconsume, Concurrency: 4,
-		Pop:        g.kind == popReader || g.kind == orderlyPopReader,
+		Pop:        g.kind == popReader || g.kind == orderlyPopReader || g.kind == lightPopReader,
 		Orderly:    g.kind.blocksQueue(),
 		LiteTopics: g.kind == liteReader,
 		Handler:    pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error { return h.handle(g, m) }),
 	}
-	if g.kind == lightReader {
+	if g.kind.route() == lightRoute {
 		cfg.LightParent = "T"
 	}
 	g.consumer = consumer(h.t, h.c, cfg)

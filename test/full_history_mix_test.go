@@ -16,6 +16,7 @@ const (
 	orderlyPopReader readerKind = "orderly POP"
 	liteReader       readerKind = "lite"
 	lightReader      readerKind = "light"
+	lightPopReader   readerKind = "light POP"
 )
 
 // messageRoute is the queue that a message enters besides its topic's.
@@ -32,7 +33,7 @@ func (k readerKind) route() messageRoute {
 	switch k {
 	case liteReader:
 		return liteRoute
-	case lightReader:
+	case lightReader, lightPopReader:
 		return lightRoute
 	default:
 		return plainRoute
@@ -140,6 +141,9 @@ func drawFullMix(rng *rand.Rand) fullMix {
 	for _, k := range m.Readers {
 		m.Routes = append(m.Routes, k.route())
 	}
+	if sharesSmallRecords := len(m.Readers) > 2 && rng.IntN(4) == 0; sharesSmallRecords {
+		m.Bodies = []int{256}
+	}
 	if rng.IntN(2) == 0 {
 		m.RetryLevels[3] = longestWait
 	}
@@ -171,12 +175,12 @@ func drawFullMix(rng *rand.Rand) fullMix {
 
 func (m *fullMix) has(f fullFault) bool { return slices.Contains(m.Faults, f) }
 
-// drawReaders returns one or two groups, or one for each of four light queues. Every message has a reader.
+// drawReaders returns one or two groups, or one for topic T and one for each of three light queues. Every message has a reader.
 func drawReaders(rng *rand.Rand) []readerKind {
 	ofTopic := []readerKind{pullReader, pullReader, pullReader, popReader, popReader, popReader, orderlyReader, orderlyPopReader}
 	first := pick(rng, slices.Concat(ofTopic, []readerKind{liteReader, liteReader, liteReader, lightReader}))
 	if first == lightReader && rng.IntN(2) == 0 {
-		return slices.Repeat([]readerKind{first}, 4)
+		return []readerKind{first, pick(rng, ofTopic), lightPopReader, pick(rng, []readerKind{lightReader, lightPopReader})}
 	}
 	if rng.IntN(3) > 0 {
 		return []readerKind{first}

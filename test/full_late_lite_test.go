@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +20,8 @@ type lateLiteRig struct {
 	*deficitRig
 	sent  int
 	delay time.Duration // of the messages
+
+	failing atomic.Bool // all handlers
 }
 
 func newLateLiteRig(t *testing.T) *lateLiteRig {
@@ -44,7 +47,13 @@ func (r *lateLiteRig) fill() {
 func (r *lateLiteRig) start(group string) error {
 	_, err := r.c.StartConsumer(r.t.Context(), pocketmq.ConsumerConfig{
 		Group: group, Subscriptions: all("T"), LiteTopics: group != "stopped",
-		Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
+		MaxReconsume: 1 << 20,
+		Handler: func(context.Context, []*pocketmq.MessageExt) error {
+			if r.failing.Load() {
+				return pocketmq.RetryIn(errTrial, 15*time.Second)
+			}
+			return nil
+		},
 	})
 	return err
 }
@@ -94,6 +103,7 @@ func TestNewLiteGroupsWaitForTheRoomOfTheirOffsets(t *testing.T) {
 		refused := r.startAtOnce(lateGroups(8))
 		r.waitWithinDisk(30 * time.Second)
 		require.NotEmpty(t, refused)
+		assert.Less(t, len(refused), 8, "sends have left room for one")
 		r.requireDrained()
 		assert.NotContains(t, r.log.String(), uncleanableWarning)
 		for _, group := range refused {
@@ -103,18 +113,23 @@ func TestNewLiteGroupsWaitForTheRoomOfTheirOffsets(t *testing.T) {
 	})
 }
 
-func TestLiteGroupsThatAreDeclaredLateStartWhileTheirOffsetsFit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestLiteGroupsThatAreDeclaredLateSurviveAnOutage(t *testing.T) {
+	eachInBubble(t, map[string]time.Duration{"at once": 0, "delayed": 30 * time.Second}, func(t *testing.T, delay time.Duration) {
 		r := newLateLiteRig(t)
+		r.delay = delay
 		r.fill()
-		groups := lateGroups(8)
+		groups := lateGroups(4)
 		for _, group := range groups {
 			require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), group, "T"))
 		}
+		r.failing.Store(true)
 		refused := r.startAtOnce(groups)
-		r.waitWithinDisk(30 * time.Second)
+		require.NoError(t, r.start("stopped"))
+		r.waitWithinDisk(40 * time.Second)
+		r.failing.Store(false)
 		require.NotEmpty(t, refused)
 		require.Less(t, len(refused), len(groups))
+		assert.NotContains(t, r.log.String(), uncleanableWarning)
 		binding := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "T"}}
 		var errs error
 		for _, group := range refused {
@@ -150,7 +165,7 @@ func TestLiteGroupsThatWereDeclaredInTimeStartOnAFullDisk(t *testing.T) {
 	})
 }
 
-func TestConsumedMessagesGiveWayToANewLiteGroup(t *testing.T) {
+func TestConsumedMessagesGiveWayToNewLiteGroups(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLateLiteRig(t)
 		for range 20 {
@@ -159,7 +174,7 @@ func TestConsumedMessagesGiveWayToANewLiteGroup(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 		}
-		require.NoError(t, r.start("late"))
+		require.Empty(t, r.startAtOnce(lateGroups(3)))
 		r.requireDrained()
 		assert.NotContains(t, r.log.String(), uncleanableWarning)
 	})
@@ -173,5 +188,19 @@ func TestNewLiteGroupsStayWithinMaxBytes(t *testing.T) {
 		assert.NotEmpty(t, r.startAtOnce(lateGroups(8)))
 		assert.ErrorContains(t, r.start("last"), "raise BrokerConfig.MaxBytes by")
 		time.Sleep(30 * time.Second)
+	})
+}
+
+func TestTheOnlyLiteGroupStartsOnADiskThatAnotherProgramHasTaken(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLateLiteRig(t)
+		require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "late", "T"))
+		for range 200 {
+			require.NoError(t, r.send())
+		}
+		r.leave(500 << 10)
+		require.NoError(t, r.start("late"))
+		time.Sleep(time.Minute)
+		assert.Empty(t, r.c.Master("broker-a").Status().Kept)
 	})
 }

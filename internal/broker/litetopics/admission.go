@@ -22,8 +22,7 @@ type joiner struct{ group, parent string }
 
 // checkRoom refuses a group that begins to read the lite topics of a parent, unless its offsets have room.
 func (s *Service) checkRoom(ctx context.Context, group, parent string) error {
-	reads := s.IsBound(group, parent) && !s.Meta.HasGivenUp(group, parent)
-	if parent == "" || reads || !s.Meta.KeepsUnconsumed() {
+	if parent == "" || s.reads(group, parent) || !s.Meta.KeepsUnconsumed() {
 		return nil
 	}
 	a := &s.admissions
@@ -38,7 +37,7 @@ func (s *Service) checkRoom(ctx context.Context, group, parent string) error {
 	}
 	var others []string
 	for other := range a.joining {
-		if other.parent == parent {
+		if other.parent == parent && !s.reads(other.group, parent) {
 			others = append(others, other.group)
 		}
 	}
@@ -47,4 +46,8 @@ func (s *Service) checkRoom(ctx context.Context, group, parent string) error {
 	}
 	a.joining[joiner{strings.Clone(group), strings.Clone(parent)}] = time.Now()
 	return nil
+}
+
+func (s *Service) reads(group, parent string) bool {
+	return s.IsBound(group, parent) && !s.Meta.HasGivenUp(group, parent)
 }

@@ -4,10 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -44,19 +42,6 @@ func (p *Policy) LiteGate(parent string) LiteGate {
 	}
 	g.awaits = p.awaitsSubscription(all, parent)
 	return g
-}
-
-// liteSubscribers counts the subscriptions that would cover a new lite topic, by parent.
-func (p *Policy) liteSubscribers() map[string]int {
-	counts := make(map[string]int)
-	for s := range p.Scopes() {
-		for _, r := range p.Subscriptions(s) {
-			if groups.Keeps(r) && !message.IsLightQueue(r.Topic) && p.coversLite(s.Group, r.Topic) {
-				counts[r.Topic]++
-			}
-		}
-	}
-	return counts
 }
 
 func (p *Policy) coversLite(group, parent string) bool {

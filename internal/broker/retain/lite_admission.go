@@ -6,55 +6,76 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
 // A lite group stores an offset in each lite topic of its parent. See docs/internals/space.md, "New lite groups".
 
-// AdmitLiteGroup refuses a group whose offsets lack room. joining has the groups that were
-// admitted for the same parent, but may not read it yet.
+// AdmitLiteGroup refuses a group whose offsets lack room. joining has the groups that were admitted for the
+// same parent, but do not read it yet.
 func (p *Policy) AdmitLiteGroup(ctx context.Context, group, parent string, joining []string) error {
-	groups := append(slices.Clone(joining), group)
-	subscribed, unstored := p.liteReaders(parent, groups)
-	newcomers := slices.DeleteFunc(groups, func(g string) bool { return subscribed[g] })
-	if subscribed[""] && len(newcomers) > 0 { // the first one gets what has awaited a subscription
-		newcomers = newcomers[1:]
+	gate := p.LiteGate(parent)
+	holds := func(name string) bool {
+		return slices.ContainsFunc(gate.groups, func(s liteSubscriber) bool { return s.group == name && !s.expired })
 	}
-	queues, purpose, remedy := unstored, store.ForCleaning, "give up its backlog (Admin.DeleteSubscription)"
-	if slices.Contains(newcomers, group) {
-		queues, purpose, remedy = slices.Repeat(p.liteQueues()[parent], len(newcomers)), store.ForOutcome, "let the other groups consume their backlog"
+	isFirst := len(joining) == 0 && !slices.ContainsFunc(gate.groups, func(s liteSubscriber) bool { return p.IsBound(s.group, parent) })
+	if isFirst && holds(group) { // sends have left its room, and nothing else would free its backlog
+		return nil
 	}
-	err := p.Storage.Store().AdmitReaders(ctx, queues, purpose)
+	remedy := "give up its backlog (Admin.DeleteSubscription)"
+	if !holds(group) {
+		joining = slices.DeleteFunc(slices.Clone(joining), holds)
+		remedy = "let the other groups consume their backlog"
+	}
+	readers := len(joining) + 1
+	if gate.awaits { // the rules count the first one
+		readers--
+	}
+	err := p.Storage.Store().AdmitReaders(ctx, parent, readers, holds(group))
 	full, isFull := errors.AsType[*store.DiskFullError](err)
 	if !isFull {
 		return err
 	}
-	enlarge := "free %d KiB of disk space"
-	if full.Max > 0 {
-		enlarge = "raise BrokerConfig.MaxBytes by %d KiB"
+	missingKiB := (full.Min-full.Free)>>10 + 1
+	enlarge := fmt.Sprintf("free %d KiB of disk space", missingKiB)
+	if full.Max > 0 { // the shares grow with the limit
+		enlarge = fmt.Sprintf("raise BrokerConfig.MaxBytes by %d KiB", missingKiB*5/4+64)
 	}
 	return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s has no room for the offsets of consumer group %s in the lite topics of %s: %s, or %s",
-		protocol.RemarkDiskFull, p.Env.Name, group, parent, fmt.Sprintf(enlarge, (full.Min-full.Free)>>10+1), remedy)
+		protocol.RemarkDiskFull, p.Env.Name, group, parent, enlarge, remedy)
 }
 
-// liteReaders returns the groups that keep a parent's lite topics. unstored has a lite topic for each offset that
-// is yet to be stored by a bound group, or by one of some further groups in that parent.
-func (p *Policy) liteReaders(parent string, further []string) (subscribed map[string]bool, unstored []string) {
-	subscribed = make(map[string]bool)
-	for r := range p.readers() {
-		owner, _, isLite := lite.Topic(r.queue.Topic).Split()
-		if !isLite || r.expired {
-			continue
-		}
-		if owner == parent {
-			subscribed[r.group] = true
-		}
-		joins := owner == parent && (r.group == "" || slices.Contains(further, r.group))
-		if (joins || p.IsBound(r.group, owner)) && p.isNewInLightQueue(r) {
-			unstored = append(unstored, r.queue.Topic)
+// countLiteSubscribers adds the subscriptions that would cover a new lite topic to the rules of their parents.
+func (p *Policy) countLiteSubscribers(rules map[store.QueueID]store.Rule) {
+	for s := range p.Scopes() {
+		for _, r := range p.Subscriptions(s) {
+			if !groups.Keeps(r) || message.IsLightQueue(r.Topic) || !p.coversLite(s.Group, r.Topic) {
+				continue
+			}
+			rule := rules[store.QueueID{Topic: r.Topic}]
+			if p.IsBound(s.Group, r.Topic) {
+				rule.NewReaders++
+			} else {
+				rule.UnadmittedReaders++
+			}
+			rules[store.QueueID{Topic: r.Topic}] = rule
 		}
 	}
-	return subscribed, unstored
+}
+
+// isNewInLightQueue reports whether a reader keeps messages of a light queue, and may store its first offset there at any time.
+func (p *Policy) isNewInLightQueue(r reader) bool {
+	if r.expired || r.lag == 0 || r.next > 0 || !message.IsLightQueue(r.queue.Topic) {
+		return false
+	}
+	parent, _, isLite := lite.Topic(r.queue.Topic).Split()
+	if isLite && r.group != "" && !p.IsBound(r.group, parent) {
+		return false
+	}
+	_, hasOffset := p.Meta.Offsets.Query(r.group, r.queue.Topic, r.queue.ID)
+	return !hasOffset
 }

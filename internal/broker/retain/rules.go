@@ -15,7 +15,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -81,7 +80,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		slices.Sort(hold.Needed)
 		hold.Retention, hold.Hold, hold.Needed = rule.Retention, true, slices.Compact(hold.Needed)
-		hold.NewReaders = rule.NewReaders
+		hold.NewReaders, hold.UnadmittedReaders = rule.NewReaders, rule.UnadmittedReaders
 		rules[q] = hold
 	}
 	hold := func(group string, q store.QueueID, from int64, within ranges) {
@@ -111,11 +110,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 				rules[r.queue] = rule
 			}
 		}
-		for parent, readers := range p.liteSubscribers() {
-			rule := rules[store.QueueID{Topic: parent}]
-			rule.NewReaders = readers
-			rules[store.QueueID{Topic: parent}] = rule
-		}
+		p.countLiteSubscribers(rules)
 	}
 	for k, from := range popped {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
@@ -133,15 +128,6 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		add(q, rule)
 	}
 	return rules
-}
-
-// isNewInLightQueue reports whether a reader keeps messages of a light queue in which it has no offset yet.
-func (p *Policy) isNewInLightQueue(r reader) bool {
-	if r.expired || r.lag == 0 || r.next > 0 || !message.IsLightQueue(r.queue.Topic) {
-		return false
-	}
-	_, hasOffset := p.Meta.Offsets.Query(r.group, r.queue.Topic, r.queue.ID)
-	return !hasOffset
 }
 
 // poppedInUse is pop.State.InUse without the backlogs that were given up.

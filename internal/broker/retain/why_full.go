@@ -169,7 +169,7 @@ func (p *Policy) poppedHolders(readers []reader) (list []holder) {
 
 // lightHolders returns the backlogs of all light queues as one holder, because they share their messages.
 func (p *Policy) lightHolders(readers []reader) []holder {
-	var messages, records int64 // records counts the bytes of a message once for each queue
+	var messages, records int64        // records counts the bytes of a message once for each queue
 	longest := make(map[string]reader) // by light queue
 	for _, r := range readers {
 		if isPlainLightQueue(r.queue.Topic) && r.lag > longest[r.queue.Topic].lag {
