@@ -28,15 +28,25 @@ type readerLoad struct {
 // and exceed Config.MaxBytes. Errors: [ErrDiskFull], [ErrClosed] and that of ctx.
 func (s *Store) AdmitReaders(ctx context.Context, parent string, n int, holding bool) error {
 	var refusal error
-	for range readerAttempts {
+	for attempt := range readerAttempts {
 		if err := s.Measure(ctx); err != nil {
 			return err
 		}
-		if refusal = s.guard.ledger.admitReaders(parent, n, holding); refusal == nil {
+		refusal = s.guard.ledger.admitReaders(parent, n, holding)
+		if refusal == nil {
+			if attempt > 0 { // a further deletion would overlap the start of their subscriptions
+				s.guard.ledger.endRefusal()
+			}
 			break
 		}
 	}
 	return refusal
+}
+
+func (l *ledger) endRefusal() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.refusal = refusal{}
 }
 
 // admitReaders refuses readers that would cause a deficit. Small offsets always pass, so that they can help to drain a full disk.
