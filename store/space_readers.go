@@ -11,9 +11,6 @@ import (
 
 // A reader stores an offset in each of its light queues. See docs/internals/space.md, "New lite groups".
 
-// readerAttempts allows for one measurement that shows the need, and for those that delete for it.
-const readerAttempts = 3
-
 // readerLoad is what the offsets in light queues need.
 type readerLoad struct {
 	most     int64            // readers that a new light queue may get
@@ -21,32 +18,15 @@ type readerLoad struct {
 	spare    int64            // the part of load.consumed for one further reader of each parent
 }
 
-// AdmitReaders checks that n further readers have room for an offset in each lite topic of a parent. As for a
-// refused message, it first deletes the records that no rule holds.
+// AdmitReaders checks that n further readers have room for an offset in each lite topic of a parent.
 //
 // holding means that the readers are among Rule.UnadmittedReaders. They may then take the room of the others,
 // and exceed Config.MaxBytes. Errors: [ErrDiskFull], [ErrClosed] and that of ctx.
 func (s *Store) AdmitReaders(ctx context.Context, parent string, n int, holding bool) error {
-	var refusal error
-	for attempt := range readerAttempts {
-		if err := s.Measure(ctx); err != nil {
-			return err
-		}
-		refusal = s.guard.ledger.admitReaders(parent, n, holding)
-		if refusal == nil {
-			if attempt > 0 { // a further deletion would overlap the start of their subscriptions
-				s.guard.ledger.endRefusal()
-			}
-			break
-		}
+	if err := s.Measure(ctx); err != nil {
+		return err
 	}
-	return refusal
-}
-
-func (l *ledger) endRefusal() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.refusal = refusal{}
+	return s.guard.ledger.admitReaders(parent, n, holding)
 }
 
 // admitReaders refuses readers that would cause a deficit. Small offsets always pass, so that they can help to drain a full disk.
@@ -65,7 +45,6 @@ func (l *ledger) admitReaders(parent string, n int, holding bool) error {
 			floor += ld.gain + ld.consumed - ld.readers.spare
 		}
 		if lim.free < floor {
-			l.mu.refusal = refusal{extra: max(floor-lim.reserved(ld), 0), at: nowMillis()}
 			return l.refusalOf(lim, lim.free, floor, state.used)
 		}
 	}

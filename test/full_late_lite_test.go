@@ -165,7 +165,7 @@ func TestLiteGroupsThatWereDeclaredInTimeStartOnAFullDisk(t *testing.T) {
 	})
 }
 
-func TestConsumedMessagesGiveWayToNewLiteGroups(t *testing.T) {
+func TestConsumedMessagesLeaveRoomForEachFurtherLiteGroup(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLateLiteRig(t)
 		for range 20 {
@@ -174,7 +174,10 @@ func TestConsumedMessagesGiveWayToNewLiteGroups(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 		}
-		require.Empty(t, r.startAtOnce(lateGroups(3)))
+		for _, group := range lateGroups(3) {
+			require.NoError(t, r.start(group))
+			r.waitWithinDisk(30 * time.Second)
+		}
 		r.requireDrained()
 		assert.NotContains(t, r.log.String(), uncleanableWarning)
 	})

@@ -30,7 +30,7 @@ func (s *Service) CheckUnnamed(topic string) error {
 
 // PrepareBinding precedes an update of a group. It checks the next parent, which may be "", and reports what the group loses.
 func (s *Service) PrepareBinding(ctx context.Context, group, parent string) error {
-	if !s.IsBound(group, parent) { // first, because it may delete entries of lite topics that checkBinding relies on
+	if !s.IsBound(group, parent) { // first, because the cleaner may drop entries of lite topics while it waits
 		if err := s.checkRoom(ctx, group, parent); err != nil {
 			return err
 		}
