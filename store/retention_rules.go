@@ -35,6 +35,8 @@ type Rule struct {
 	// UnadmittedReaders, in queue 0 of a parent, is the number of further readers that hold its lite topics,
 	// but store no offset before [Store.AdmitReaders]. Sends leave the room for them, and for one more.
 	UnadmittedReaders int
+	// PendingBytes is what else the owner's files will grow by when the queue's readers start. Sends leave that room.
+	PendingBytes int64
 }
 
 func (r Rule) heldFrom() int64 {

@@ -33,9 +33,9 @@ const (
 	waitingBytes = 64
 	// waitingStateBytes is the entry of a pinned record in its owner's snapshot, and in the file that replaces that.
 	waitingStateBytes = 2 * 42
-	// A consumer of a light queue adds its name and offset to this many places: four for the owner's
-	// files and their reserve, and three for the state of its pops in the log and the snapshots.
-	offsetPlaces = 7
+	// A consumer of a light queue adds its name and offset to this many places: five for the owner's
+	// files, their replacement and reserve, and three for the state of its pops in the log and the snapshots.
+	offsetPlaces = 8
 	offsetBytes  = 32
 )
 

@@ -94,6 +94,9 @@ func (g *diskGuard) worstLoad(d demands) load {
 		worst.debt += max(d.fanOut, 1) * (size + size/4 + index.Total + 2*worst.debt)
 	}
 	worst.debt += int64(g.queues.Light()) * unknownReaders * consumerBytes(unknownNameLength)
+	if g.cfg.keeps() { // for Rule.PendingBytes
+		worst.debt += 3*g.configBytes.Load() + int64(g.queues.Len())*unknownReaders*consumerBytes(0)
+	}
 	return worst
 }
 
@@ -130,6 +133,9 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	ld := s.load(g.cfg, reach)
 	hidden := s.hiddenDebt(max(g.log.Search(s.files, d.stepEnd), 0), d.borrowed)
 	ld.debt += hidden
+	if g.cfg.keeps() { // the owner's files include their backups, and are replaced one at a time
+		ld.debt += g.configBytes.Load() / 2
+	}
 	ld.gain += hidden
 	state.load = ld
 	state.floors = g.floorsOf(state, isSettled)

@@ -26,6 +26,7 @@ type ledger struct {
 		refusal refusal
 		// keyDensity is the largest of any cost.
 		keyDensity float64
+		metadata   metadataGrowth
 	}
 }
 
@@ -292,6 +293,7 @@ func (l *ledger) beginMeasurement(next int64) {
 	for i := range l.mu.unseen { // a repair or a truncation has released the later positions
 		l.mu.unseen[i].end = min(l.mu.unseen[i].end, next-1)
 	}
+	l.mu.metadata.measured = l.mu.metadata.unseen
 	if len(l.mu.unseen) < maxUnseen {
 		l.mu.unseen = append(l.mu.unseen, admitted{})
 	}
@@ -303,6 +305,7 @@ func (l *ledger) publish(state *spaceState, written, dispatched int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.state = state
+	l.mu.metadata = metadataGrowth{unseen: l.mu.metadata.unseen - l.mu.metadata.measured}
 	l.mu.unseen = slices.DeleteFunc(l.mu.unseen, func(a admitted) bool { return a.end <= dispatched })
 	for i, a := range l.mu.unseen {
 		if a.end <= written {

@@ -119,7 +119,11 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 		consumers = consumers[:maxHeartbeatGroups]
 	}
 	for _, c := range consumers {
-		if err := cmp.Or(h.Meta.ValidateGroup(c.Group), h.Meta.AdmitGroup(c.Group)); err != nil {
+		err := cmp.Or(h.Meta.ValidateGroup(c.Group), h.Meta.AdmitGroup(c.Group))
+		if err == nil && len(consumers) > 1 { // a single group gets the error as the response
+			err = h.Meta.AdmitNewGroup(c.Group)
+		}
+		if err != nil {
 			skip("consumer group", c.Group, err)
 			continue
 		}

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
@@ -65,8 +66,16 @@ func (m *Metadata) AdmitGroup(name string) error {
 		message.MaxGroupLength, name, m.env.Name)
 }
 
-// UseGroup returns the settings of a consumer group, creating it on first use if AdmitGroup allows.
+// UseGroup returns the settings of a consumer group, creating it on first use if AdmitGroup and AdmitNewGroup allow.
 func (m *Metadata) UseGroup(name string) (protocol.GroupConfig, error) {
+	if err := cmp.Or(m.AdmitGroup(name), m.AdmitNewGroup(name)); err != nil {
+		return protocol.GroupConfig{}, err
+	}
+	return m.AdoptGroup(name)
+}
+
+// AdoptGroup is UseGroup for a group that another broker has accepted, so it needs no room.
+func (m *Metadata) AdoptGroup(name string) (protocol.GroupConfig, error) {
 	if err := m.AdmitGroup(name); err != nil {
 		return protocol.GroupConfig{}, err
 	}
@@ -88,6 +97,9 @@ func (m *Metadata) UseGroup(name string) (protocol.GroupConfig, error) {
 // PutGroup creates a consumer group or replaces its settings. Its %RETRY% topic
 // grows to the configured number of queues and never shrinks.
 func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
+	if err := m.AdmitNewGroup(c.Name); err != nil {
+		return err
+	}
 	changed, err := m.Groups.Put(time.Now(), c)
 	if err != nil {
 		return err

@@ -44,7 +44,7 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	if groups.Keeps(m.Records(group).Of(topic)) || !groups.Recordable(group, topic) {
 		return nil
 	}
-	if _, err := m.UseGroup(group); err != nil {
+	if _, err := m.AdoptGroup(group); err != nil {
 		return err
 	}
 	m.Groups.MergeRecords(time.Now(), group, groups.NextRecord(m.Records(group).Of(topic), protocol.SubscriptionActive, time.Now()))

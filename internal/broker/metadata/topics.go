@@ -155,6 +155,11 @@ func (m *Metadata) Carries() bool { return m.KeepsUnconsumed() || len(m.Retentio
 
 // PutTopics creates or updates topics and makes them routable.
 func (m *Metadata) PutTopics(configs ...protocol.TopicConfig) error {
+	for _, c := range configs {
+		if err := m.admitNewTopic(c.Name); err != nil {
+			return err
+		}
+	}
 	changed, err := m.Topics.Put(time.Now(), configs...)
 	if err != nil {
 		return err
@@ -229,6 +234,9 @@ func (m *Metadata) TopicForSend(name, template string, queues int) (protocol.Top
 func (m *Metadata) TopicFromTemplate(name, template string, queues int) (protocol.TopicConfig, error) {
 	if template == apache.OldTemplate && m.cfg.AutoCreate && m.env.Warnings.Use(m.env.Policy.OldTemplate, apache.OldTemplateName(), name) {
 		template = message.AutoCreateTopic
+	}
+	if err := m.admitNewTopic(name); err != nil {
+		return protocol.TopicConfig{}, err
 	}
 	v, err, _ := m.creating.Do(name, func() (any, error) {
 		m.unrouted.Add(1)

@@ -259,7 +259,7 @@ func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state
 // adopt puts records into force for a group that only other brokers may know. If this broker refuses
 // the group, they still count from their source.
 func (t *Tracker) adopt(group string, records ...protocol.SubscriptionRecord) {
-	if _, err := t.Meta.UseGroup(group); err == nil {
+	if _, err := t.Meta.AdoptGroup(group); err == nil {
 		t.put(group, records...)
 	}
 }

@@ -29,6 +29,11 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 		if next.State == "" && len(t.Records(q.Group)) >= maxRecords {
 			return protocol.Errorf(protocol.InvalidParameter, "group %s has the maximum of %d subscriptions: use another group", q.Group, maxRecords)
 		}
+		if q.State == protocol.SubscriptionDeclared && deferredAt.IsZero() {
+			if err := t.Meta.AdmitNewSubscription(q.Group, q.Topic); err != nil {
+				return err
+			}
+		}
 	case protocol.SubscriptionExpired, protocol.SubscriptionDeleted:
 		s := scopeOf(q.Group, q.Topic, t.Sources())
 		if !s.Broadcasting && slices.Contains(s.subscribed, q.Topic) {

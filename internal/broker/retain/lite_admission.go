@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -26,7 +23,7 @@ func (p *Policy) AdmitLiteGroup(ctx context.Context, group, parent string, joini
 	if isFirst && holds(group) { // sends have left its room, and nothing else would free its backlog
 		return nil
 	}
-	remedy := "give up its backlog (Admin.DeleteSubscription)"
+	remedy := "try again when the other groups have consumed. If it still does not fit, give up its backlog (Admin.DeleteSubscription)"
 	if !holds(group) {
 		joining = slices.DeleteFunc(slices.Clone(joining), holds)
 		remedy = "let the other groups consume their backlog"
@@ -47,35 +44,4 @@ func (p *Policy) AdmitLiteGroup(ctx context.Context, group, parent string, joini
 	}
 	return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s has no room for the offsets of consumer group %s in the lite topics of %s: %s, or %s",
 		protocol.RemarkDiskFull, p.Env.Name, group, parent, enlarge, remedy)
-}
-
-// countLiteSubscribers adds the subscriptions that would cover a new lite topic to the rules of their parents.
-func (p *Policy) countLiteSubscribers(rules map[store.QueueID]store.Rule) {
-	for s := range p.Scopes() {
-		for _, r := range p.Subscriptions(s) {
-			if !groups.Keeps(r) || message.IsLightQueue(r.Topic) || !p.coversLite(s.Group, r.Topic) {
-				continue
-			}
-			rule := rules[store.QueueID{Topic: r.Topic}]
-			if p.IsBound(s.Group, r.Topic) {
-				rule.NewReaders++
-			} else {
-				rule.UnadmittedReaders++
-			}
-			rules[store.QueueID{Topic: r.Topic}] = rule
-		}
-	}
-}
-
-// isNewInLightQueue reports whether a reader keeps messages of a light queue, and may store its first offset there at any time.
-func (p *Policy) isNewInLightQueue(r reader) bool {
-	if r.expired || r.lag == 0 || r.next > 0 || !message.IsLightQueue(r.queue.Topic) {
-		return false
-	}
-	parent, _, isLite := lite.Topic(r.queue.Topic).Split()
-	if isLite && r.group != "" && !p.IsBound(r.group, parent) {
-		return false
-	}
-	_, hasOffset := p.Meta.Offsets.Query(r.group, r.queue.Topic, r.queue.ID)
-	return !hasOffset
 }

@@ -80,7 +80,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		slices.Sort(hold.Needed)
 		hold.Retention, hold.Hold, hold.Needed = rule.Retention, true, slices.Compact(hold.Needed)
-		hold.NewReaders, hold.UnadmittedReaders = rule.NewReaders, rule.UnadmittedReaders
+		hold.NewReaders, hold.UnadmittedReaders, hold.PendingBytes = rule.NewReaders, rule.UnadmittedReaders, rule.PendingBytes
 		rules[q] = hold
 	}
 	hold := func(group string, q store.QueueID, from int64, within ranges) {
@@ -104,13 +104,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 			default:
 				hold(r.finisher(), r.queue, r.next, r.within)
 			}
-			if p.isNewInLightQueue(r) {
-				rule := rules[r.queue]
-				rule.NewReaders++
-				rules[r.queue] = rule
-			}
+			p.countFirstOffset(rules, r)
 		}
-		p.countLiteSubscribers(rules)
+		p.countSubscribers(rules)
 	}
 	for k, from := range popped {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
@@ -19,11 +20,7 @@ import (
 const (
 	// NameBytes is about what a light queue or lite topic takes in the checkpoints and offsets.
 	NameBytes = 400
-	// About what a topic, a consumer group and a subscription without its topic's name take in a file.
-	topicBytes, groupBytes, subscriptionBytes = 300, 500, 180
-	// settingsCopies counts that file, its backup, and the store's reserve for both.
-	settingsCopies = 4
-	// minSettingsBytes is the size from which those are named as a holder.
+	// minSettingsBytes is the size from which topics, groups and subscriptions are named as a holder.
 	minSettingsBytes = 128 << 10
 	// maxCountedBytes ends the count of the values that await their compaction.
 	maxCountedBytes = 1 << 30
@@ -306,13 +303,13 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 // settingsHolders returns the topics, groups and subscriptions, if they take notable space.
 func (p *Policy) settingsHolders() []holder {
 	topics, groups := p.Meta.Topics.All(), p.Groups()
-	bytes := int64(len(topics))*topicBytes + int64(len(groups))*groupBytes
+	bytes := int64(len(topics))*metadata.TopicBytes + int64(len(groups))*metadata.GroupBytes
 	var subscriptions, most int
 	var largest string
 	for _, group := range groups {
 		n := 0
 		for _, r := range p.Records(group) {
-			bytes += subscriptionBytes + int64(len(r.Topic))
+			bytes += metadata.SubscriptionBytes + int64(len(r.Topic))
 			if r.State != protocol.SubscriptionDeleted {
 				n++
 			}
@@ -322,7 +319,7 @@ func (p *Policy) settingsHolders() []holder {
 			largest, most = group, n
 		}
 	}
-	bytes *= settingsCopies
+	bytes *= metadata.Copies
 	if bytes < minSettingsBytes {
 		return nil
 	}

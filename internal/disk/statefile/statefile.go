@@ -156,7 +156,11 @@ func (f *File) link(name string) error {
 
 // write creates and syncs a file of data and its trailer.
 func (f *File) write(path string, data []byte) error {
-	return f.disk.WriteFile(path, Seal(data), fileMode)
+	err := f.disk.WriteFile(path, Seal(data), fileMode)
+	if vfs.IsDiskFull(err) {
+		_ = os.Remove(path) // a part of it would keep the disk full
+	}
+	return err
 }
 
 // Seal returns the content of a state file from which Load returns data.

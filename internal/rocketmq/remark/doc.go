@@ -12,3 +12,6 @@ const (
 	// NoAutoGroup marks SubscriptionGroupNotExist from a broker that will not create the group.
 	NoAutoGroup = "autoCreateSubscriptionGroup is false"
 )
+
+// NoRoomForNew is part of the refusal of a new group, topic or subscription on a full disk.
+const NoRoomForNew = "has no room for the new"

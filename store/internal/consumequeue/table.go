@@ -56,6 +56,13 @@ func (t *Table) Light() int {
 	return t.light
 }
 
+// Len returns the number of queues.
+func (t *Table) Len() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.list)
+}
+
 // Ensure returns a queue, and creates it if it is missing.
 func (t *Table) Ensure(topic string, id int) *Queue {
 	if q := t.Get(Key{Topic: topic, ID: id}); q != nil {

@@ -1,0 +1,68 @@
+package retain
+
+import (
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// A subscribed group adds to the directory when it first starts. The rules tell the store, so that sends leave that room.
+
+// About what a first offset takes, with the state of its pops: in an ordinary queue a fixed part and
+// some times the names. In a light queue the store counts all but the group's name.
+const firstOffsetBytes, namesPerOffset, namesPerLightOffset = 200, 3, 8
+
+// countFirstOffset adds a reader that keeps messages of a queue, and may store its first offset there at any time.
+func (p *Policy) countFirstOffset(rules map[store.QueueID]store.Rule, r reader) {
+	if r.expired || r.lag == 0 || r.next > 0 {
+		return
+	}
+	parent, _, isLite := lite.Topic(r.queue.Topic).Split()
+	if awaitsBinding := isLite && r.group != "" && !p.IsBound(r.group, parent); awaitsBinding {
+		return
+	}
+	if _, hasOffset := p.Meta.Offsets.Query(r.group, r.queue.Topic, r.queue.ID); hasOffset {
+		return
+	}
+	rule := rules[r.queue]
+	if message.IsLightQueue(r.queue.Topic) {
+		rule.NewReaders++
+		rule.PendingBytes += int64(namesPerLightOffset * len(r.group))
+	} else {
+		rule.PendingBytes += int64(firstOffsetBytes + namesPerOffset*(len(r.group)+len(r.queue.Topic)))
+	}
+	rules[r.queue] = rule
+}
+
+// countSubscribers adds the groups that lack their retry topic, and the subscriptions that would cover a new lite topic.
+func (p *Policy) countSubscribers(rules map[store.QueueID]store.Rule) {
+	for s := range p.Scopes() {
+		retry := store.QueueID{Topic: message.RetryTopic(s.Group)}
+		_, hasStarted := p.Meta.Topics.Stored(retry.Topic)
+		for _, r := range p.Subscriptions(s) {
+			if !groups.Keeps(r) {
+				continue
+			}
+			if !hasStarted {
+				rule := rules[retry]
+				rule.PendingBytes = metadata.FirstStartBytes(s.Group)
+				rules[retry] = rule
+			}
+			if !message.IsLightQueue(r.Topic) && p.coversLite(s.Group, r.Topic) {
+				p.countLiteSubscriber(rules, s.Group, r.Topic)
+			}
+		}
+	}
+}
+
+func (p *Policy) countLiteSubscriber(rules map[store.QueueID]store.Rule, group, parent string) {
+	rule := rules[store.QueueID{Topic: parent}]
+	if p.IsBound(group, parent) {
+		rule.NewReaders++
+	} else {
+		rule.UnadmittedReaders++
+	}
+	rules[store.QueueID{Topic: parent}] = rule
+}

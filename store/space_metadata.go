@@ -1,0 +1,52 @@
+package store
+
+// The owner's files share the disk with the log. See docs/internals/space.md, "Metadata".
+
+// metadataGrowth is the admitted growth of the owner's files that no measurement has seen, in bytes.
+type metadataGrowth struct {
+	unseen   int64
+	measured int64 // the part of unseen that precedes the running measurement
+}
+
+// AdmitMetadata checks that the disk keeps the room for delivery if the owner's files, with their reserve,
+// grow by some bytes. It does not block. Small files may always grow, so that a new consumer can drain
+// a full disk. Config.MaxBytes refuses no growth. Errors: [ErrDiskFull].
+func (s *Store) AdmitMetadata(bytes int64) error {
+	measures, err := s.guard.ledger.admitMetadata(bytes)
+	switch {
+	case err != nil:
+		s.guard.noteRefusal(ForOutcome)
+	case measures:
+		s.signals.wakeJanitor()
+	}
+	return err
+}
+
+// admitMetadata also reports whether a measurement is due.
+func (l *ledger) admitMetadata(size int64) (measures bool, _ error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	state := l.stateLocked()
+	ld, unseen := state.load, l.mu.metadata.unseen+size
+	for _, lim := range state.limits {
+		measures = measures || unseen > lim.unit()/4
+		isSmall := state.metadataBytes+ld.readers.pending+unseen < lim.unit()
+		if lim.ofDir || isSmall {
+			continue
+		}
+		afterCleaning := lim.free + lim.missing(ld) - lim.unit()/2
+		floor := unseen + max(afterCleaning, ld.debt+lim.shares(ld).cleaning)
+		if lim.free < floor {
+			return false, l.refusalOf(lim, lim.free, floor, state.used)
+		}
+	}
+	l.mu.metadata.unseen = unseen
+	return measures, nil
+}
+
+// hasUnseenMetadata reports whether the reserve must follow the owner's files before the next measurement.
+func (l *ledger) hasUnseenMetadata() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.metadata.unseen > l.mu.metadata.measured
+}
