@@ -158,7 +158,7 @@ func (f *File) link(name string) error {
 func (f *File) write(path string, data []byte) error {
 	err := f.disk.WriteFile(path, Seal(data), fileMode)
 	if vfs.IsDiskFull(err) {
-		_ = os.Remove(path) // a part of it would keep the disk full
+		_ = f.disk.Unlink(path) // a part of it would keep the disk full
 	}
 	return err
 }
