@@ -62,6 +62,9 @@ func TestNewSettingsLeaveTheRoomForDelivery(t *testing.T) {
 		"topics": func(r settingsRig, name string) error {
 			return r.c.Admin().CreateTopic(r.t.Context(), pocketmq.TopicConfig{Name: name})
 		},
+		"consume modes": func(r settingsRig, name string) error {
+			return r.c.Admin().SetConsumeMode(r.t.Context(), name, "other", pocketmq.ConsumeMode{Pop: true})
+		},
 		"consumers": func(r settingsRig, name string) error { return r.start(name, "other") },
 	}, func(t *testing.T, create func(settingsRig, string) error) {
 		r := newSettingsRig(t)
@@ -78,14 +81,21 @@ func TestNewSettingsLeaveTheRoomForDelivery(t *testing.T) {
 	})
 }
 
-func TestSendsLeaveTheRoomForTheStartOfDeclaredGroups(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestSendsLeaveTheRoomForTheFirstStartOfGroups(t *testing.T) {
+	eachInBubble(t, map[string]func(ctx context.Context, admin *pocketmq.Admin, group string) error{
+		"declared": func(ctx context.Context, admin *pocketmq.Admin, group string) error {
+			return admin.CreateSubscription(ctx, group, "other")
+		},
+		"created": func(ctx context.Context, admin *pocketmq.Admin, group string) error {
+			return admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: group})
+		},
+	}, func(t *testing.T, create func(context.Context, *pocketmq.Admin, string) error) {
 		r := newSettingsRig(t)
 		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "other"}))
 		var groups []string
-		for i := range 120 {
+		for i := range 300 {
 			groups = append(groups, fmt.Sprintf("%0100d", i))
-			require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), groups[i], "other"))
+			require.NoError(t, create(t.Context(), r.c.Admin(), groups[i]))
 		}
 		time.Sleep(time.Minute)
 		r.fill()

@@ -123,6 +123,9 @@ func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
 
 // SetRequestMode sets whether a group pulls or pops a topic.
 func (m *Metadata) SetRequestMode(mode protocol.GroupRequestMode) error {
+	if err := m.AdmitNewGroup(mode.Group); err != nil {
+		return err
+	}
 	changed, err := m.Groups.SetRequestMode(time.Now(), mode)
 	if err != nil {
 		return err

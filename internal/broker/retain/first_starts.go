@@ -8,7 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// A subscribed group adds to the directory when it first starts. The rules tell the store, so that sends leave that room.
+// A group adds to the directory when it first starts. The rules tell the store, so that sends leave that room.
 
 // About what a first offset takes, with the state of its pops: in an ordinary queue a fixed part and
 // some times the names. In a light queue the store counts all but the group's name.
@@ -40,17 +40,13 @@ func (p *Policy) countFirstOffset(rules map[store.QueueID]store.Rule, r reader) 
 func (p *Policy) countSubscribers(rules map[store.QueueID]store.Rule) {
 	for s := range p.Scopes() {
 		retry := store.QueueID{Topic: message.RetryTopic(s.Group)}
-		_, hasStarted := p.Meta.Topics.Stored(retry.Topic)
+		if _, hasStarted := p.Meta.Topics.Stored(retry.Topic); !hasStarted && !message.IsSystemGroup(s.Group) {
+			rule := rules[retry]
+			rule.PendingBytes = metadata.FirstStartBytes(s.Group)
+			rules[retry] = rule
+		}
 		for _, r := range p.Subscriptions(s) {
-			if !groups.Keeps(r) {
-				continue
-			}
-			if !hasStarted {
-				rule := rules[retry]
-				rule.PendingBytes = metadata.FirstStartBytes(s.Group)
-				rules[retry] = rule
-			}
-			if !message.IsLightQueue(r.Topic) && p.coversLite(s.Group, r.Topic) {
+			if groups.Keeps(r) && !message.IsLightQueue(r.Topic) && p.coversLite(s.Group, r.Topic) {
 				p.countLiteSubscriber(rules, s.Group, r.Topic)
 			}
 		}

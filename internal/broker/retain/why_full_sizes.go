@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -16,6 +17,9 @@ const sampleRuns, sampleRun = 4, 8
 
 // entryBytes is about what a message takes in one light queue, in the consume queue and the checkpoints.
 const entryBytes = 100
+
+// furtherReaderBytes is about what the store reserves in each lite topic for a further group.
+const furtherReaderBytes = 400
 
 // PendingBytes returns what a record takes that has yet to enter the queues of a topic.
 func PendingBytes(v message.View, topic string) int64 {
@@ -46,8 +50,8 @@ func (p *Policy) backlogBytes(r reader, n int64) int64 {
 	switch {
 	case r.repeated: // the reader of the parent counts the records
 		return n*entryBytes + NameBytes
-	case message.IsLightQueue(topic):
-		return size + n*entryBytes + NameBytes
+	case lite.IsQueue(topic):
+		return size + n*entryBytes + NameBytes + furtherReaderBytes
 	case message.HoldsCopies(topic):
 		if v, ok := p.firstKept(r); ok {
 			return size + n*futureQueues(v, topic)*NameBytes
