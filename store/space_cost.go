@@ -173,7 +173,7 @@ func lightQueuesOf(record message.View) []byte {
 	return names
 }
 
-// liteQueueOf returns the lite topic among those, or "".
+// liteQueueOf returns the queue of a message's lite topic, or "".
 func liteQueueOf(record message.View) string {
 	for name := range strings.SplitSeq(string(lightQueuesOf(record)), ",") {
 		if lite.IsQueue(name) {

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
@@ -68,7 +67,13 @@ func (m *Metadata) AdmitGroup(name string) error {
 
 // UseGroup returns the settings of a consumer group, creating it on first use if AdmitGroup and AdmitNewGroup allow.
 func (m *Metadata) UseGroup(name string) (protocol.GroupConfig, error) {
-	if err := cmp.Or(m.AdmitGroup(name), m.AdmitNewGroup(name)); err != nil {
+	if m.Groups.Has(name) {
+		return m.AdoptGroup(name)
+	}
+	if err := m.AdmitGroup(name); err != nil { // first, because AdmitNewGroup sets room aside
+		return protocol.GroupConfig{}, err
+	}
+	if err := m.AdmitNewGroup(name); err != nil {
 		return protocol.GroupConfig{}, err
 	}
 	return m.AdoptGroup(name)

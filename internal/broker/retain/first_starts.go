@@ -10,9 +10,12 @@ import (
 
 // A group adds to the directory when it first starts. The rules tell the store, so that sends leave that room.
 
-// About what a first offset takes, with the state of its pops: in an ordinary queue a fixed part and
-// some times the names. In a light queue the store counts all but the group's name.
-const firstOffsetBytes, namesPerOffset, namesPerLightOffset = 200, 3, 8
+// About what a first offset takes, with the state of its pops.
+const (
+	firstOffsetBytes    = 200 // in an ordinary queue, without the names
+	namesPerOffset      = 3   // copies of the group's and the topic's name there
+	namesPerLightOffset = 8   // copies of the group's name in a light queue; the store counts the rest
+)
 
 // countFirstOffset adds a reader that keeps messages of a queue, and may store its first offset there at any time.
 func (p *Policy) countFirstOffset(rules map[store.QueueID]store.Rule, r reader) {
@@ -20,7 +23,8 @@ func (p *Policy) countFirstOffset(rules map[store.QueueID]store.Rule, r reader) 
 		return
 	}
 	parent, _, isLite := lite.Topic(r.queue.Topic).Split()
-	if awaitsBinding := isLite && r.group != "" && !p.IsBound(r.group, parent); awaitsBinding {
+	awaitsBinding := isLite && r.group != "" && !p.IsBound(r.group, parent)
+	if awaitsBinding {
 		return
 	}
 	if _, hasOffset := p.Meta.Offsets.Query(r.group, r.queue.Topic, r.queue.ID); hasOffset {
@@ -40,7 +44,8 @@ func (p *Policy) countFirstOffset(rules map[store.QueueID]store.Rule, r reader) 
 func (p *Policy) countSubscribers(rules map[store.QueueID]store.Rule) {
 	for s := range p.Scopes() {
 		retry := store.QueueID{Topic: message.RetryTopic(s.Group)}
-		if _, hasStarted := p.Meta.Topics.Stored(retry.Topic); !hasStarted && !message.IsSystemGroup(s.Group) {
+		_, hasStarted := p.Meta.Topics.Stored(retry.Topic)
+		if !hasStarted && !message.IsSystemGroup(s.Group) {
 			rule := rules[retry]
 			rule.PendingBytes = metadata.FirstStartBytes(s.Group)
 			rules[retry] = rule

@@ -80,7 +80,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		slices.Sort(hold.Needed)
 		hold.Retention, hold.Hold, hold.Needed = rule.Retention, true, slices.Compact(hold.Needed)
-		hold.NewReaders, hold.UnadmittedReaders, hold.PendingBytes = rule.NewReaders, rule.UnadmittedReaders, rule.PendingBytes
+		hold.NewReaders = rule.NewReaders
+		hold.UnadmittedReaders = rule.UnadmittedReaders
+		hold.PendingBytes = rule.PendingBytes
 		rules[q] = hold
 	}
 	hold := func(group string, q store.QueueID, from int64, within ranges) {
