@@ -60,8 +60,8 @@ type diskGuard struct {
 	reserve     *vfs.Reserve
 	configBytes atomic.Int64 // size of the owner's files, which the reserve includes
 	reservedAt  int64        // first position of the last file when the janitor sized the reserve
-	// metadataBytes is the size of the owner's files and of commitlog/first, as of the last sizing of the reserve. The janitor owns it.
-	metadataBytes int64
+	// As of the last sizeReserve: the size of the owner's files and of commitlog/first, and the reserve for that. The janitor owns them.
+	metadataBytes, wantedReserve int64
 
 	ledger ledger
 	// Hooks: appender.nextPosition, dispatcher.dispatched, and from the start of the janitor on retention.surveyForSpace.

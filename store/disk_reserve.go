@@ -52,22 +52,47 @@ func (g *diskGuard) keepReserve(measure bool) {
 	if g.health.readOnly != nil {
 		return
 	}
-	var size int64
 	if files := g.log.Files(); !g.cfg.Throwaway && (measure || files[len(files)-1].Base != g.reservedAt) {
 		g.reservedAt = files[len(files)-1].Base
-		entries, _ := os.ReadDir(filepath.Join(g.cfg.Dir, configName)) // the owner may have none
-		for _, e := range entries {
-			if info, err := e.Info(); err == nil {
-				size += info.Size()
-			}
-		}
-		g.configBytes.Store(size)
-		size += g.markBytes()
-		g.metadataBytes = size
-		size = (size + reserveWork + reserveSlack - 1) / reserveSlack * reserveSlack
-		if g.tight.Load() {
-			g.reserve.Shrink(size)
+		g.sizeReserve()
+	}
+	least := roundUpReserve(g.metadataBytes - g.configBytes.Load() + reserveWork)
+	allowed := max(least, g.reserve.Size()+g.roomForReserve())
+	g.reserve.Resize(min(g.wantedReserve, allowed))
+}
+
+// sizeReserve measures the owner's files, and sets wantedReserve.
+func (g *diskGuard) sizeReserve() {
+	var config int64
+	entries, _ := os.ReadDir(filepath.Join(g.cfg.Dir, configName)) // the owner may have none
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			config += info.Size()
 		}
 	}
-	g.reserve.Resize(size)
+	g.configBytes.Store(config)
+	g.metadataBytes = config + g.markBytes()
+	g.wantedReserve = roundUpReserve(g.metadataBytes + reserveWork)
+	if g.tight.Load() {
+		g.reserve.Shrink(g.wantedReserve)
+	}
+}
+
+func roundUpReserve(bytes int64) int64 {
+	return (bytes + reserveSlack - 1) / reserveSlack * reserveSlack
+}
+
+// roomForReserve returns by how much the part for the owner's files may grow. Like a message, it must leave the shares.
+func (g *diskGuard) roomForReserve() int64 {
+	if !g.cfg.keeps() || !g.active() {
+		return g.wantedReserve
+	}
+	isMeasured := g.probe == nil && g.measuredAt.Load() > 0 // the last measurement includes its earlier growth
+	if !isMeasured {
+		return 0
+	}
+	if room := g.ledger.room(); room >= 0 {
+		return room
+	}
+	return g.wantedReserve
 }

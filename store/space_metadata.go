@@ -8,7 +8,7 @@ type metadataGrowth struct {
 	measured int64 // the part of unseen that precedes the running measurement
 }
 
-// AdmitMetadata checks that the disk keeps the room for delivery if the owner's files, with their reserve,
+// AdmitMetadata checks that the disk keeps the room for delivery if the owner's files
 // grow by some bytes. It does not block. Small files may always grow, so that a new consumer can drain
 // a full disk. Config.MaxBytes refuses no growth. Errors: [ErrDiskFull].
 func (s *Store) AdmitMetadata(bytes int64) error {
@@ -44,7 +44,7 @@ func (l *ledger) admitMetadata(size int64) (measures bool, _ error) {
 	return measures, nil
 }
 
-// hasUnseenMetadata reports whether the reserve must follow the owner's files before the next measurement.
+// hasUnseenMetadata reports whether the owner's files must be measured before the next measurement.
 func (l *ledger) hasUnseenMetadata() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -29,6 +29,7 @@ const largeBody = 400 << 10
 // deficitRig is a durable broker whose disk another program can fill. A consumer keeps up with it.
 type deficitRig struct {
 	t    *testing.T
+	cfg  pocketmq.ClusterConfig
 	c    *pocketmq.Cluster
 	p    *pocketmq.Producer
 	size atomic.Int64 // of the disk
@@ -47,7 +48,8 @@ func newDeficitRig(t *testing.T) *deficitRig {
 			return max(r.size.Load()-diskUsage(dir), 0), nil
 		},
 	}
-	r.c = run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: pair(0, broker)})
+	r.cfg = pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: pair(0, broker)}
+	r.c = run(t, r.cfg)
 	receiving(t, r.c, "T")
 	r.p = producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
 	return r

@@ -152,6 +152,9 @@ func (h *fullHistory) drawOperations() (operations []func()) {
 	if slices.Contains(h.mix.Routes, liteRoute) && h.rng.IntN(2) == 0 {
 		operations = append(operations, h.addLiteGroups)
 	}
+	if h.mix.OnDisk && h.rng.IntN(3) == 0 {
+		operations = append(operations, h.growSettings)
+	}
 	for range h.rng.IntN(3) {
 		operations = append(operations, pick(h.rng, more))
 	}

@@ -1,8 +1,10 @@
 package pocketmq_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,13 +14,14 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
-// settingsRig is a small disk with a backlog for group "G".
+// settingsRig is a small disk with a backlog for the group "stopped".
 type settingsRig struct{ *deficitRig }
 
 func newSettingsRig(t *testing.T) settingsRig {
 	r := settingsRig{newDeficitRig(t)}
 	r.size.Store(3 << 20)
 	require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "stopped", "T"))
+	require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "other"}))
 	time.Sleep(time.Minute)
 	return r
 }
@@ -40,8 +43,41 @@ func (r settingsRig) start(group, topic string) error {
 	}))
 }
 
+// useUpRoom creates groups until one is refused.
+func (r settingsRig) useUpRoom() {
+	for i := 0; r.c.Admin().CreateSubscription(r.t.Context(), fmt.Sprint("created", i), "other") == nil; i++ {
+		time.Sleep(time.Second)
+	}
+}
+
+func (r settingsRig) free() int64 {
+	return r.size.Load() - diskUsage(r.c.Master("broker-a").Dir())
+}
+
+// lightQueues returns some names that begin with a prefix.
+func lightQueues(prefix string, n int) (names []string) {
+	for i := range n {
+		names = append(names, fmt.Sprintf("%%LMQ%%%s-%d", prefix, i))
+	}
+	return names
+}
+
+// visit runs a consumer of some topics or light queues until it has stored its first offsets.
+func (r settingsRig) visit(group string, topics ...string) error {
+	co, err := r.c.StartConsumer(r.t.Context(), pocketmq.ConsumerConfig{
+		Group: group, Subscriptions: all(topics...), LightParent: "other",
+		Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
+	})
+	if err != nil {
+		return err
+	}
+	time.Sleep(time.Second)
+	return co.Shutdown(r.t.Context())
+}
+
 func (r settingsRig) requireDrained() {
 	time.Sleep(30 * time.Second) // the reserve follows the settings
+	assert.Greater(r.t, r.free(), int64(512<<10), "the shares from deliveries down are left")
 	require.NoError(r.t, r.start("stopped", "T"))
 	time.Sleep(30 * time.Second)
 	assert.Empty(r.t, r.c.Master("broker-a").Status().Kept)
@@ -65,10 +101,25 @@ func TestNewSettingsLeaveTheRoomForDelivery(t *testing.T) {
 		"consume modes": func(r settingsRig, name string) error {
 			return r.c.Admin().SetConsumeMode(r.t.Context(), name, "other", pocketmq.ConsumeMode{Pop: true})
 		},
+		"consume modes of one group": func(r settingsRig, name string) error {
+			return r.c.Admin().SetConsumeMode(r.t.Context(), "stopped", "%LMQ%"+name, pocketmq.ConsumeMode{Pop: true})
+		},
 		"consumers": func(r settingsRig, name string) error { return r.start(name, "other") },
+		"subscriptions of members": func(r settingsRig, name string) error {
+			return r.visit("idle", lightQueues(name, 5)...)
+		},
+		"consumers of created groups": func(r settingsRig, name string) error {
+			return cmp.Or(r.c.Admin().CreateGroup(r.t.Context(), pocketmq.GroupConfig{Name: name}), r.start(name, "other"))
+		},
+		"resets": func(r settingsRig, name string) error {
+			return second(r.c.Admin().ResetOffsets(r.t.Context(), "idle", "%LMQ%"+name, time.Now()))
+		},
+		"commits": func(r settingsRig, name string) error {
+			return r.c.Admin().SetOffset(r.t.Context(), "idle", queue("%LMQ%"+name, "broker-a", 0), 0)
+		},
 	}, func(t *testing.T, create func(settingsRig, string) error) {
 		r := newSettingsRig(t)
-		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "other"}))
+		require.NoError(t, r.visit("idle", "other"))
 		r.fill()
 		var err error
 		created := 0
@@ -82,31 +133,139 @@ func TestNewSettingsLeaveTheRoomForDelivery(t *testing.T) {
 }
 
 func TestSendsLeaveTheRoomForTheFirstStartOfGroups(t *testing.T) {
-	eachInBubble(t, map[string]func(ctx context.Context, admin *pocketmq.Admin, group string) error{
-		"declared": func(ctx context.Context, admin *pocketmq.Admin, group string) error {
-			return admin.CreateSubscription(ctx, group, "other")
-		},
-		"created": func(ctx context.Context, admin *pocketmq.Admin, group string) error {
-			return admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: group})
-		},
-	}, func(t *testing.T, create func(context.Context, *pocketmq.Admin, string) error) {
+	bubble(t, func(t *testing.T) {
 		r := newSettingsRig(t)
-		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "other"}))
-		var groups []string
-		for i := range 300 {
-			groups = append(groups, fmt.Sprintf("%0100d", i))
-			require.NoError(t, create(t.Context(), r.c.Admin(), groups[i]))
-		}
+		groups := r.declareGroups(300, "other")
 		time.Sleep(time.Minute)
 		r.fill()
-		before := r.c.Master("broker-a").Metrics().Store.FreeBytes
+		before := r.free()
 		for _, group := range groups {
 			require.NoError(t, r.start(group, "other"))
 		}
 		time.Sleep(time.Minute)
-		after := r.c.Master("broker-a").Metrics().Store.FreeBytes
-		require.Greater(t, before-after, int64(128<<10), "their retry topics and offsets take space")
-		assert.Greater(t, after, int64(640<<10), "the shares are left")
+		require.Greater(t, before-r.free(), int64(128<<10), "their retry topics and offsets take space")
+		assert.Greater(t, r.free(), int64(640<<10), "the shares are left")
 		r.requireDrained()
+	})
+}
+
+// declareGroups returns the names of some new groups that subscribe to the topics.
+func (r settingsRig) declareGroups(n int, topics ...string) (groups []string) {
+	for i := range n {
+		groups = append(groups, fmt.Sprintf("%0100d", i))
+		for _, topic := range topics {
+			require.NoError(r.t, r.c.Admin().CreateSubscription(r.t.Context(), groups[i], topic))
+		}
+	}
+	return groups
+}
+
+func TestSendsLeaveTheRoomForOffsetsInEmptyQueues(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		topics := lightQueues(strings.Repeat("q", 100), 50)
+		groups := r.declareGroups(14, topics...)
+		time.Sleep(time.Minute)
+		r.fill()
+		for _, group := range groups {
+			require.NoError(t, r.visit(group, topics...))
+		}
+		r.requireDrained()
+	})
+}
+
+func TestAFullBrokerRefusesQueuesWhoseOffsetsDoNotFit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		for _, group := range r.declareGroups(60, "other") {
+			require.NoError(t, r.visit(group, "other"))
+		}
+		r.fill()
+		grow := func(queues int) error {
+			return r.c.Admin().UpdateTopic(t.Context(), "other", pocketmq.TopicUpdate{ReadQueues: &queues})
+		}
+		require.ErrorIs(t, grow(1024), pocketmq.ErrDiskFull)
+		require.NoError(t, grow(16))
+		r.requireDrained()
+		time.Sleep(time.Minute)
+		r.size.Add(2 << 20)
+		time.Sleep(time.Minute)
+		require.NoError(t, grow(1024))
+	})
+}
+
+func TestARefusedSubscriptionKeepsNothing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		r.fill()
+		require.ErrorIs(t, r.visit("stopped", append(lightQueues("q", 2000), "T")...), pocketmq.ErrDiskFull)
+		time.Sleep(time.Minute)
+		subscriptions, err := r.c.Admin().Subscriptions(t.Context(), "stopped")
+		require.NoError(t, err)
+		assert.Len(t, subscriptions, 1)
+		r.requireDrained()
+	})
+}
+
+func TestAFullBrokerStartsWithAFewMoreGroupsButNotWithHundreds(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		r.fill()
+		r.useUpRoom()
+		require.NoError(t, r.c.Close())
+		declare := func(n int) pocketmq.ClusterConfig {
+			cfg := r.cfg
+			cfg.Subscriptions = make(map[string][]string)
+			for i := range n {
+				cfg.Subscriptions[fmt.Sprint("configured", i)] = []string{"other"}
+			}
+			return cfg
+		}
+		c, err := startCluster(t.Context(), t, declare(1000))
+		if err == nil {
+			require.NoError(t, c.Close())
+		}
+		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+		assert.ErrorContains(t, err, "configured0 and 999 more")
+		assert.ErrorContains(t, err, "start without the additions")
+
+		r.c = run(t, declare(3))
+		require.NoError(t, second(r.c.Admin().Subscriptions(t.Context(), "configured2")))
+		refused, _ := r.c.Admin().Subscriptions(t.Context(), "configured3")
+		assert.Empty(t, refused)
+		receiving(t, r.c, "T")
+		r.requireDrained()
+	})
+}
+
+func TestAFullBrokerAppliesTheChangesThatItHasMissed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		r.fill()
+		r.useUpRoom()
+		require.NoError(t, r.c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-b"}))
+		require.NoError(t, r.c.Kill("broker-a", 0))
+		for i := range 20 {
+			require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: fmt.Sprint("missed", i)}))
+			require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), fmt.Sprint("missed", i), "other"))
+		}
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		r.requireDrained()
+		require.NoError(t, second(r.p.SendTo(t.Context(), queue("missed19", "broker-a", 0), text("missed19", "sent"))))
+	})
+}
+
+func TestARunningConsumerDrainsAFullBrokerThatRefusesItsNewTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "wide", ReadQueues: 256}))
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "stopped", Subscriptions: all("other"), Handler: new(inbox).handler("c")})
+		r.fill()
+		r.useUpRoom()
+		require.ErrorIs(t, co.Subscribe(t.Context(), "wide", pocketmq.Filter{}), pocketmq.ErrDiskFull)
+		require.NoError(t, co.Subscribe(t.Context(), "T", pocketmq.Filter{}))
+		time.Sleep(time.Minute)
+		assert.Empty(t, r.c.Master("broker-a").Status().Kept)
+		require.NoError(t, co.Subscribe(t.Context(), "wide", pocketmq.Filter{}))
 	})
 }

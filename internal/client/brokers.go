@@ -115,7 +115,7 @@ func (c *Client) dialBroker(ctx context.Context, addr string) (_ *session, err e
 	case IsServerError(err):
 		// The broker is up. Later calls on the session will get the same error.
 		c.cfg.Logger.Warn("first heartbeat of a session refused", "broker", addr, "err", err)
-		if errors.Is(err, protocol.ErrAccessDenied) {
+		if RefusesHeartbeat(err) {
 			conn.denial = err
 		}
 	default:

@@ -76,6 +76,9 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 			delete(targets, id)
 		}
 	}
+	if err := h.Progress.Use(q.Group, lite.Topic(q.Topic).Owner()); err != nil {
+		return nil, err
+	}
 	if err := h.ForgetPopped(ctx, func(group, topic string, id int) bool {
 		_, moved := moves[id]
 		return moved && group == q.Group && topic == q.Topic
@@ -146,6 +149,9 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 	if _, err := h.Meta.UseGroup(q.To); err != nil {
 		return nil, err
 	}
+	if err := h.Progress.CloneSubscriptions(q.From, q.To, q.Topic); err != nil {
+		return nil, err
+	}
 	moves := h.Meta.Offsets.Group(q.From)
 	maps.DeleteFunc(moves, func(k offsets.Key, _ int64) bool {
 		return q.Topic != "" && lite.Topic(k.Topic).Owner() != q.Topic || q.From == q.To || k.Topic == message.RetryTopic(q.From)
@@ -166,7 +172,6 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 	}); err != nil {
 		return nil, err
 	}
-	h.Progress.CloneSubscriptions(q.From, q.To, q.Topic)
 	if q.Topic != "" && len(moves) > 0 {
 		h.Progress.OffsetsSet(q.To, q.Topic)
 	} else if q.Topic == "" {

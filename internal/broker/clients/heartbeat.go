@@ -64,10 +64,13 @@ func (h *Handlers) heartbeat(_ context.Context, session *node.Session, q *protoc
 			names = append(names, c.Group)
 		}
 	}
-	h.Progress.MembersChanged(names...)
+	refusal := h.Progress.MembersChanged(names...)
 	h.membersChanged(changes)
 	if len(q.Producers) > 0 {
 		h.ProducerJoined()
+	}
+	if refusal != nil && len(q.Consumers) == 1 { // the member stays, and reads its other topics
+		return nil, refusal
 	}
 	return &protocol.HeartbeatResponse{SubscriptionsWanted: wanted || q.Fingerprint == 0}, nil
 }
@@ -121,7 +124,7 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 	for _, c := range consumers {
 		err := cmp.Or(h.Meta.ValidateGroup(c.Group), h.Meta.AdmitGroup(c.Group))
 		if err == nil && len(consumers) > 1 { // a single group gets the error as the response
-			err = h.Meta.AdmitNewGroup(c.Group)
+			_, err = h.Meta.UseGroup(c.Group)
 		}
 		if err != nil {
 			skip("consumer group", c.Group, err)

@@ -97,7 +97,12 @@ func (h *Handlers) updateConsumerOffset(
 		return &protocol.UpdateConsumerOffsetResponse{Ignored: true}, nil
 	}
 	at := metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}
-	previous, _ := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID)
+	previous, hasOffset := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID)
+	if !hasOffset {
+		if err := h.Progress.Read(ctx, q.Group, q.Topic); err != nil {
+			return nil, err
+		}
+	}
 	if err := h.BeforeCommit(ctx, q, previous); err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -25,6 +26,19 @@ func (rs Records) Of(topic string) protocol.SubscriptionRecord {
 		return rs[i]
 	}
 	return protocol.SubscriptionRecord{Topic: topic}
+}
+
+// Without returns the records of the topics that others lack.
+func (rs Records) Without(others Records) (rest Records) {
+	for _, r := range rs {
+		for len(others) > 0 && others[0].Topic < r.Topic {
+			others = others[1:]
+		}
+		if len(others) == 0 || others[0].Topic != r.Topic {
+			rest = append(rest, r)
+		}
+	}
+	return rest
 }
 
 // Merge returns the records with others merged in by MergeRecord. It copies only for a change.
@@ -118,8 +132,31 @@ func (s *Settings) EditRecords(now time.Time, names []string, edit func(group st
 	return s.updateExisting(now, names, func(c *protocol.GroupConfig) { c.Records = edit(c.Name, c.Records) })
 }
 
+// Declare saves declared subscriptions, by group, and creates the missing groups. After an error nothing has changed.
+func (s *Settings) Declare(now time.Time, topics map[string][]string) error {
+	_, err := s.Update(now, func(tx *tx) error {
+		for name, declared := range topics {
+			c, exists := tx.Get(name)
+			if !exists {
+				if err := apache.ValidateLongGroup(name); err != nil {
+					return CannotCreate(name, err)
+				}
+				c = protocol.DefaultGroupConfig(name)
+			}
+			for _, topic := range declared {
+				if old := Records(c.Records).Of(topic); old.State != protocol.SubscriptionDeclared {
+					c.Records = Records(c.Records).Merge(NextRecord(old, protocol.SubscriptionDeclared, now))
+				}
+			}
+			tx.Put(cloneConfig(c))
+		}
+		return nil
+	})
+	return err
+}
+
 // MergeRecords merges records into those of an existing group, without waiting for a save.
-func (s *Settings) MergeRecords(now time.Time, name string, others ...protocol.SubscriptionRecord) (changed bool) {
+func (s *Settings) MergeRecords(now time.Time, name string, others ...protocol.SubscriptionRecord) (changed bool, _ error) {
 	topics := make([]string, len(others))
 	for i, r := range others {
 		topics[i] = r.Topic

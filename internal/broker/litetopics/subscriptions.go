@@ -63,7 +63,9 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 	if err := cmp.Or(s.plan(&c, q), ctx.Err()); err != nil { // a late request must not undo newer ones
 		return nil, err
 	}
-	s.Use(q.Group, q.Topic)
+	if err := s.Use(q.Group, q.Topic); err != nil {
+		return nil, err
+	}
 	if err := s.apply(ctx, session, &c); err != nil {
 		return nil, err
 	}

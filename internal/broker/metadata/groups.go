@@ -65,22 +65,8 @@ func (m *Metadata) AdmitGroup(name string) error {
 		message.MaxGroupLength, name, m.env.Name)
 }
 
-// UseGroup returns the settings of a consumer group, creating it on first use if AdmitGroup and AdmitNewGroup allow.
+// UseGroup returns the settings of a consumer group, creating it on first use if AdmitGroup and the disk allow.
 func (m *Metadata) UseGroup(name string) (protocol.GroupConfig, error) {
-	if m.Groups.Has(name) {
-		return m.AdoptGroup(name)
-	}
-	if err := m.AdmitGroup(name); err != nil { // first, because AdmitNewGroup sets room aside
-		return protocol.GroupConfig{}, err
-	}
-	if err := m.AdmitNewGroup(name); err != nil {
-		return protocol.GroupConfig{}, err
-	}
-	return m.AdoptGroup(name)
-}
-
-// AdoptGroup is UseGroup for a group that another broker has accepted, so it needs no room.
-func (m *Metadata) AdoptGroup(name string) (protocol.GroupConfig, error) {
 	if err := m.AdmitGroup(name); err != nil {
 		return protocol.GroupConfig{}, err
 	}
@@ -102,9 +88,6 @@ func (m *Metadata) AdoptGroup(name string) (protocol.GroupConfig, error) {
 // PutGroup creates a consumer group or replaces its settings. Its %RETRY% topic
 // grows to the configured number of queues and never shrinks.
 func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
-	if err := m.AdmitNewGroup(c.Name); err != nil {
-		return err
-	}
 	changed, err := m.Groups.Put(time.Now(), c)
 	if err != nil {
 		return err
@@ -128,9 +111,6 @@ func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
 
 // SetRequestMode sets whether a group pulls or pops a topic.
 func (m *Metadata) SetRequestMode(mode protocol.GroupRequestMode) error {
-	if err := m.AdmitNewGroup(mode.Group); err != nil {
-		return err
-	}
 	changed, err := m.Groups.SetRequestMode(time.Now(), mode)
 	if err != nil {
 		return err

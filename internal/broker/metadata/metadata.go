@@ -114,6 +114,7 @@ type Metadata struct {
 	unrouted atomic.Int64       // auto-created topics that may not be routable yet
 
 	role         atomic.Int32   // roleUnassigned, roleSlave or roleMaster
+	unadmitted   atomic.Int32   // see SuspendAdmission
 	lowered      atomic.Bool    // see SaveLowered
 	onlyInMemory atomic.Bool    // changes of groups may be neither logged nor saved
 	topicsAt     node.HighWater // a slave's topics reflect the master's log up to this position; 0 before its first copy
@@ -139,6 +140,8 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, deleting: slowlock.New(), logging: slowlock.New()}
 	m.Machine.meta = m
 	m.Mark = cfg.Mark
+	t.Topics.SetAdmission(m.admitTopics)
+	t.Groups.SetAdmission(m.admitGroups)
 	m.endDurableRun()
 	m.lostTailFile, m.savingLostTail = cfg.options(env, filepath.Join(cfg.Dir, "lostTail.json")).Open(), slowlock.New()
 	if err := m.loadLostTail(); err != nil {
@@ -175,7 +178,12 @@ func (m *Metadata) Compact() error {
 	return errors.Join(m.Persist(), m.Topics.Compact(), m.Groups.Compact(), m.Offsets.Compact())
 }
 
-// Shrink frees what deleted entries still take in the tables' files, journals and backups.
+// Shrink frees what deleted entries still take in the tables' files, journals and backups. Deliveries
+// of kept messages may need that space, so it then uses the store's reserve.
 func (m *Metadata) Shrink() error {
-	return errors.Join(m.Persist(), m.Topics.Shrink(), m.Groups.Shrink(), m.Offsets.Shrink())
+	shrink := func() error { return errors.Join(m.Persist(), m.Topics.Shrink(), m.Groups.Shrink(), m.Offsets.Shrink()) }
+	if !m.KeepsUnconsumed() {
+		return shrink()
+	}
+	return m.storage.Store().WithReserve(shrink)
 }

@@ -2,56 +2,157 @@ package metadata
 
 import (
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
+// The tables of topics and groups pass each change to this file before they make it. Offsets are
+// admitted with their subscription or queue. See docs/internals/space.md, "Metadata".
+
 const (
-	// About what a topic, a consumer group and a subscription take in a file, without their names.
-	TopicBytes, GroupBytes, SubscriptionBytes = 300, 500, 180
-	// Copies counts that file, its backup, and the store's reserve for both.
-	Copies = 4
+	// About what an entry takes in a file, without its names.
+	topicBytes, groupBytes, subscriptionBytes, offsetBytes = 300, 500, 130, 10
+	// copies counts that file, its backup and its replacement.
+	copies = 3
+	// startBytes is what the configuration may always add at a start, so that a program with a few more groups can drain a full disk.
+	startBytes = 32 << 10
 )
 
-// FirstStartBytes returns what the first consumer of a group adds to the directory: its retry topic and its last subscription.
-func FirstStartBytes(group string) int64 {
-	return Copies * int64(TopicBytes+SubscriptionBytes+2*len(group))
+// TopicBytes returns what a topic adds to the directory.
+func TopicBytes(name string) int64 { return copies * int64(topicBytes+2*len(name)) }
+
+// GroupBytes returns what a consumer group adds to the directory, without its topics.
+func GroupBytes(name string) int64 { return copies * int64(groupBytes+2*len(name)) }
+
+// SubscriptionBytes returns what the record of a subscription adds to the directory.
+func SubscriptionBytes(topic string) int64 { return copies * int64(subscriptionBytes+len(topic)) }
+
+// OffsetBytes returns what a group's first offsets in n queues of a topic add to the directory.
+func OffsetBytes(n int) int64 { return copies * int64(offsetBytes*n) }
+
+// FirstReadBytes returns what a group adds besides those when it first reads a topic: their key, and its last subscription.
+func FirstReadBytes(group, topic string) int64 {
+	return copies * int64(2*offsetBytes+len(group)+2*len(topic))
 }
 
-// AdmitNewGroup refuses a consumer group that does not exist, if it would take the room for delivery.
-func (m *Metadata) AdmitNewGroup(name string) error {
-	if m.Groups.Has(name) {
-		return nil
-	}
-	return m.admit("consumer group", name, Copies*int64(GroupBytes+len(name))+FirstStartBytes(name))
+// growth is what a change adds to the directory, in bytes.
+type growth struct {
+	bytes   int64
+	first   string // describes the first addition
+	further int    // the number of other additions
 }
 
-// AdmitNewSubscription is AdmitNewGroup for a subscription.
-func (m *Metadata) AdmitNewSubscription(group, topic string) error {
-	if m.Records(group).Of(topic).State != "" {
-		return nil
+func (g *growth) add(kind, name string, bytes int64) {
+	g.bytes += bytes
+	if g.first == "" {
+		g.first = fmt.Sprintf("%s %.255s", kind, name)
+	} else {
+		g.further++
 	}
-	return m.admit("subscription to topic", topic, Copies*int64(SubscriptionBytes+len(topic)))
 }
 
-func (m *Metadata) admitNewTopic(name string) error {
-	if _, exists := m.Topics.Stored(name); exists {
-		return nil
+func (g *growth) String() string {
+	if g.further == 0 {
+		return g.first
 	}
-	return m.admit("topic", name, Copies*int64(TopicBytes+2*len(name)))
+	return fmt.Sprintf("%s and %d more", g.first, g.further)
 }
 
-func (m *Metadata) admit(kind, name string, bytes int64) error {
-	if !m.KeepsUnconsumed() || m.isSlave() {
+// admitTopics admits new topics and queues. Those for retries and dead letters were admitted with their group.
+func (m *Metadata) admitTopics(changed []protocol.TopicConfig) error {
+	if !m.limitsGrowth() {
 		return nil
 	}
-	full, isFull := errors.AsType[*store.DiskFullError](m.storage.Store().AdmitMetadata(bytes))
+	var g growth
+	for _, c := range changed {
+		old, exists := m.Topics.Stored(c.Name)
+		switch added := c.ReadQueues - old.ReadQueues; {
+		case message.HoldsCopies(c.Name) || message.IsSystemTopic(c.Name, m.env.Cluster, m.env.Name):
+		case !exists:
+			g.add("topic", c.Name, TopicBytes(c.Name))
+		case added > 0:
+			readers := len(m.Offsets.OfQueue(c.Name, 0))
+			g.add("queues of topic", c.Name, OffsetBytes(added*readers))
+		}
+	}
+	return m.admit(g)
+}
+
+// admitGroups admits new groups, and the topics that a group names for the first time.
+func (m *Metadata) admitGroups(changed []protocol.GroupConfig) error {
+	if !m.limitsGrowth() {
+		return nil
+	}
+	var g growth
+	for _, c := range changed {
+		old, exists := m.Groups.Get(c.Name)
+		topics := slices.DeleteFunc(addedTopics(old, c), func(topic string) bool { return m.HasOffsets(c.Name, topic) })
+		if !exists && !message.IsSystemGroup(c.Name) {
+			ownTopics := TopicBytes(message.RetryTopic(c.Name)) + TopicBytes(message.DLQTopic(c.Name))
+			g.add("consumer group", c.Name, GroupBytes(c.Name)+ownTopics)
+		}
+		for _, topic := range topics {
+			config, _ := m.Topics.Get(topic)
+			bytes := SubscriptionBytes(topic) + FirstReadBytes(c.Name, topic) + OffsetBytes(config.ReadQueues)
+			if exists {
+				g.add("subscription to topic", topic, bytes)
+			} else {
+				g.bytes += bytes
+			}
+		}
+	}
+	return m.admit(g)
+}
+
+// addedTopics returns those for which c has a subscription or a consume mode, and old has neither.
+func addedTopics(old, c protocol.GroupConfig) []string {
+	var topics []string
+	for _, r := range groups.Records(c.Records).Without(old.Records) {
+		if r.State != protocol.SubscriptionDeleted {
+			topics = append(topics, r.Topic)
+		}
+	}
+	if len(c.RequestModes) > len(old.RequestModes) {
+		topics = slices.AppendSeq(topics, maps.Keys(c.RequestModes))
+	}
+	return slices.DeleteFunc(topics, func(topic string) bool {
+		_, hasMode := old.RequestModes[topic]
+		return hasMode || groups.Records(old.Records).Of(topic).State != ""
+	})
+}
+
+// SuspendAdmission lets the tables grow until resume is called. It is for changes that were accepted earlier or by another broker.
+func (m *Metadata) SuspendAdmission() (resume func()) {
+	m.unadmitted.Add(1)
+	return func() { m.unadmitted.Add(-1) }
+}
+
+func (m *Metadata) limitsGrowth() bool {
+	return m.KeepsUnconsumed() && !m.isSlave() && m.unadmitted.Load() == 0
+}
+
+// admit refuses growth that would take the room for delivery.
+func (m *Metadata) admit(g growth) error {
+	isStarting := m.role.Load() == roleUnassigned
+	if g.bytes == 0 || isStarting && g.bytes <= startBytes {
+		return nil
+	}
+	full, isFull := errors.AsType[*store.DiskFullError](m.storage.Store().AdmitMetadata(g.bytes))
 	if !isFull {
 		return nil
 	}
-	return protocol.Errorf(protocol.SystemError, "%s %s %s %s %.255s: free %d KiB of disk space, consume the kept messages, "+
-		"or delete unused groups and topics (Admin.DeleteGroup, Admin.DeleteTopic)",
-		protocol.RemarkDiskFull, m.env.Name, remark.NoRoomForNew, kind, name, (full.Min-full.Free)>>10+1)
+	remedy := "consume the kept messages, or delete unused groups and topics (Admin.DeleteGroup, Admin.DeleteTopic)"
+	if isStarting {
+		remedy = "or start without the additions to the configuration, and consume the kept messages first"
+	}
+	const marginKiB = 16 // files grow by blocks, and a call may make several changes
+	return protocol.Errorf(protocol.SystemError, "%s %s %s %s: free %d KiB of disk space, %s",
+		protocol.RemarkDiskFull, m.env.Name, remark.NoRoomForNew, &g, (full.Min-full.Free)>>10+marginKiB, remedy)
 }

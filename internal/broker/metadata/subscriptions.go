@@ -1,7 +1,7 @@
 package metadata
 
 import (
-	"maps"
+	"errors"
 	"slices"
 	"time"
 
@@ -44,29 +44,23 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	if groups.Keeps(m.Records(group).Of(topic)) || !groups.Recordable(group, topic) {
 		return nil
 	}
-	if _, err := m.AdoptGroup(group); err != nil {
+	defer m.SuspendAdmission()()
+	if _, err := m.UseGroup(group); err != nil {
 		return err
 	}
-	m.Groups.MergeRecords(time.Now(), group, groups.NextRecord(m.Records(group).Of(topic), protocol.SubscriptionActive, time.Now()))
-	return m.Groups.Persist()
+	record := groups.NextRecord(m.Records(group).Of(topic), protocol.SubscriptionActive, time.Now())
+	_, err := m.Groups.MergeRecords(time.Now(), group, record)
+	return errors.Join(err, m.Groups.Persist())
 }
 
 // declareSubscriptions applies the matching ones of Config.Subscriptions. It creates their groups.
 func (m *Metadata) declareSubscriptions(match func(topic, group string) bool) error {
-	now, names := time.Now(), slices.DeleteFunc(slices.Sorted(maps.Keys(m.cfg.Subscriptions)), func(group string) bool {
-		return !match("", group) && !slices.ContainsFunc(m.cfg.Subscriptions[group], func(topic string) bool { return match(topic, group) })
-	})
-	for _, name := range names {
-		if _, _, err := m.Groups.Ensure(now, name); err != nil {
-			return err
+	matching := make(map[string][]string)
+	for group, topics := range m.cfg.Subscriptions {
+		topics = slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return !match(topic, group) })
+		if len(topics) > 0 || match("", group) {
+			matching[group] = topics
 		}
 	}
-	return m.Groups.EditRecords(time.Now(), names, func(group string, records groups.Records) groups.Records {
-		for _, topic := range m.cfg.Subscriptions[group] {
-			if old := records.Of(topic); match(topic, group) && old.State != protocol.SubscriptionDeclared {
-				records = records.Merge(groups.NextRecord(old, protocol.SubscriptionDeclared, now))
-			}
-		}
-		return records
-	})
+	return m.Groups.Declare(time.Now(), matching)
 }

@@ -60,6 +60,7 @@ func (m *Metadata) Reconfigure(topic, group string) error {
 	if !m.configApplied.Load() {
 		return nil
 	}
+	defer m.SuspendAdmission()()
 	return m.applyConfig(func(t, g string) bool { return g == group && (t == topic || topic == "") })
 }
 
@@ -155,11 +156,6 @@ func (m *Metadata) Carries() bool { return m.KeepsUnconsumed() || len(m.Retentio
 
 // PutTopics creates or updates topics and makes them routable.
 func (m *Metadata) PutTopics(configs ...protocol.TopicConfig) error {
-	for _, c := range configs {
-		if err := m.admitNewTopic(c.Name); err != nil {
-			return err
-		}
-	}
 	changed, err := m.Topics.Put(time.Now(), configs...)
 	if err != nil {
 		return err
@@ -234,9 +230,6 @@ func (m *Metadata) TopicForSend(name, template string, queues int) (protocol.Top
 func (m *Metadata) TopicFromTemplate(name, template string, queues int) (protocol.TopicConfig, error) {
 	if template == apache.OldTemplate && m.cfg.AutoCreate && m.env.Warnings.Use(m.env.Policy.OldTemplate, apache.OldTemplateName(), name) {
 		template = message.AutoCreateTopic
-	}
-	if err := m.admitNewTopic(name); err != nil {
-		return protocol.TopicConfig{}, err
 	}
 	v, err, _ := m.creating.Do(name, func() (any, error) {
 		m.unrouted.Add(1)

@@ -32,7 +32,7 @@ type Config struct {
 	// Outcome calls write with the purposes that a copy of a message may have; see send.Handlers.Outcome.
 	Outcome func(group string, position int64, rec message.Record, write func(store.Purpose, message.Record) error) error
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
-	Use         func(ctx context.Context, group, topic string)
+	Use         func(ctx context.Context, group, topic string) error
 	StartOffset func(group, topic string, queue int, fromLast bool) (offset int64, ok bool)
 	IsMember    func(group string, session uint64) bool
 	// AwaitResume blocks while the broker is paused.

@@ -23,9 +23,8 @@ func (s *Service) start(ctx context.Context, r *request) error {
 		_, ok := meta.Offsets.Query(r.Group, r.Topic, id)
 		return ok
 	}
-	s.Use(ctx, r.Group, r.Topic)
-	if r.isLite() {
-		return nil
+	if err := s.Use(ctx, r.Group, r.Topic); err != nil || r.isLite() {
+		return err
 	}
 	if known(max(r.Queue, 0)) {
 		return s.lowerOffsets(r)

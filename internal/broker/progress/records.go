@@ -162,26 +162,29 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 }
 
 // Read begins or renews the subscription of a pull or pop. A broadcasting group keeps nothing, even before its
-// first heartbeat here.
-func (t *Tracker) Read(ctx context.Context, group, topic string) {
-	if c, _ := t.Meta.Groups.Get(group); !c.Subscribed.Broadcasting && !t.Members.Broadcasts(group) {
-		t.useSoon(ctx, group, topic)
+// first heartbeat here. The error is that of Use.
+func (t *Tracker) Read(ctx context.Context, group, topic string) error {
+	if c, _ := t.Meta.Groups.Get(group); c.Subscribed.Broadcasting || t.Members.Broadcasts(group) {
+		return nil
 	}
+	return t.useSoon(ctx, group, topic)
 }
 
 // Peek is Read for a pull with Peek. It begins no subscription.
 func (t *Tracker) Peek(ctx context.Context, group, topic string) {
 	if groups.Keeps(t.Records(group).Of(topic)) {
-		t.Read(ctx, group, topic)
+		_ = t.Read(ctx, group, topic) // only a new subscription is refused
 	}
 }
 
 // useSoon is Use with the save in the background. It waits for that only with KeepUnconsumed.
-func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
-	if t.renew(group, topic) {
+func (t *Tracker) useSoon(ctx context.Context, group, topic string) error {
+	changed, err := t.renew(group, topic)
+	if changed {
 		t.saveSoon(ctx, group)
 	}
 	t.warnIfMasterIsDown(group, topic)
+	return err
 }
 
 func (t *Tracker) saveSoon(ctx context.Context, group string) {
@@ -199,11 +202,14 @@ func (t *Tracker) saveSoon(ctx context.Context, group string) {
 }
 
 // Use begins or renews the subscriptions of an existing group. If they are up to date, it neither
-// locks nor allocates. It only logs an error: the records are in force, and a periodic save follows.
-func (t *Tracker) Use(group string, topics ...string) {
-	if t.renew(group, topics...) {
+// locks nor allocates. It returns an error if the disk has no room for new ones. It only logs that of
+// the save: the records are in force, and a periodic save follows.
+func (t *Tracker) Use(group string, topics ...string) error {
+	changed, err := t.renew(group, topics...)
+	if changed {
 		t.warnUnsaved(t.saveRecords(group))
 	}
+	return err
 }
 
 func (t *Tracker) warnUnsaved(err error) {
@@ -213,7 +219,7 @@ func (t *Tracker) warnUnsaved(err error) {
 }
 
 // renew puts subscriptions into force, and reports whether any has changed.
-func (t *Tracker) renew(group string, topics ...string) (changed bool) {
+func (t *Tracker) renew(group string, topics ...string) (changed bool, _ error) {
 	var changes groups.Records
 	saved := t.Records(group)
 	current := func(r protocol.SubscriptionRecord) bool { return groups.Keeps(r) && r.UnusedMillis == 0 }
@@ -246,8 +252,11 @@ func (t *Tracker) renew(group string, topics ...string) (changed bool) {
 }
 
 // put puts records of an existing group into force, and reports whether any has changed.
-func (t *Tracker) put(group string, records ...protocol.SubscriptionRecord) bool {
-	return len(records) > 0 && t.Meta.Groups.MergeRecords(time.Now(), group, records...)
+func (t *Tracker) put(group string, records ...protocol.SubscriptionRecord) (changed bool, _ error) {
+	if len(records) == 0 {
+		return false, nil
+	}
+	return t.Meta.Groups.MergeRecords(time.Now(), group, records...)
 }
 
 // successor is groups.NextRecord with a version that a deletion of the group does not cover.
@@ -257,10 +266,10 @@ func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state
 }
 
 // adopt puts records into force for a group that only other brokers may know. If this broker refuses
-// the group, they still count from their source.
+// them, they still count from their source.
 func (t *Tracker) adopt(group string, records ...protocol.SubscriptionRecord) {
-	if _, err := t.Meta.AdoptGroup(group); err == nil {
-		t.put(group, records...)
+	if _, err := t.Meta.UseGroup(group); err == nil {
+		_, _ = t.put(group, records...)
 	}
 }
 

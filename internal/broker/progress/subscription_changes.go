@@ -29,11 +29,6 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 		if next.State == "" && len(t.Records(q.Group)) >= maxRecords {
 			return protocol.Errorf(protocol.InvalidParameter, "group %s has the maximum of %d subscriptions: use another group", q.Group, maxRecords)
 		}
-		if q.State == protocol.SubscriptionDeclared && deferredAt.IsZero() {
-			if err := t.Meta.AdmitNewSubscription(q.Group, q.Topic); err != nil {
-				return err
-			}
-		}
 	case protocol.SubscriptionExpired, protocol.SubscriptionDeleted:
 		s := scopeOf(q.Group, q.Topic, t.Sources())
 		if !s.Broadcasting && slices.Contains(s.subscribed, q.Topic) {
@@ -50,9 +45,8 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 		return err
 	}
 	if q.State == protocol.SubscriptionActive && !q.FromStart {
-		t.renew(q.Group, q.Topic)
-		if q.Deferred {
-			return nil
+		if _, err := t.renew(q.Group, q.Topic); err != nil || q.Deferred {
+			return err
 		}
 		return t.saveRecords(q.Group) // also what a pull has begun
 	}
@@ -68,8 +62,8 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 		}
 	}
 	if q.Deferred {
-		t.put(q.Group, next)
-		return nil
+		_, err := t.put(q.Group, next)
+		return err
 	}
 	defer t.Meta.Groups.Touch(q.Group)
 	return t.Meta.Groups.EditRecords(time.Now(), []string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) })
@@ -108,7 +102,8 @@ func (t *Tracker) DeletingTopic(topic string) {
 
 // CloneSubscriptions gives a group the subscriptions of another, or only that to a topic. Queues
 // without an offset then start at the same message for both.
-func (t *Tracker) CloneSubscriptions(from, to, topic string) {
+func (t *Tracker) CloneSubscriptions(from, to, topic string) error {
+	var clones groups.Records
 	sources := t.Sources()
 	for _, r := range t.allRecords(scopeOf(from, topic, sources)) {
 		if !groups.Keeps(r) || !groups.Recordable(to, r.Topic) {
@@ -117,9 +112,13 @@ func (t *Tracker) CloneSubscriptions(from, to, topic string) {
 		own := t.recorded(to, r.Topic, sources).Of(r.Topic)
 		next := t.successor(to, own, protocol.SubscriptionActive, time.Now())
 		next.Since, next.FromStart = r.Since, r.FromStart
-		t.put(to, groups.MergeRecord(own, next))
+		clones = append(clones, groups.MergeRecord(own, next))
+	}
+	if _, err := t.put(to, clones...); err != nil {
+		return err
 	}
 	t.warnUnsaved(t.saveRecords(to))
+	return nil
 }
 
 // forgetRecords discards what other brokers still record about a deleted group, or what they did at deferredAt.

@@ -17,12 +17,13 @@ const (
 	namesPerLightOffset = 8   // copies of the group's name in a light queue; the store counts the rest
 )
 
-// countFirstOffset adds a reader that keeps messages of a queue, and may store its first offset there at any time.
+// countFirstOffset adds a reader that may store its first offset in a queue at any time.
 func (p *Policy) countFirstOffset(rules map[store.QueueID]store.Rule, r reader) {
-	if r.expired || r.lag == 0 || r.next > 0 {
+	hasAllUnread := r.lag > 0 && r.next == 0
+	parent, _, isLite := lite.Topic(r.queue.Topic).Split()
+	if r.expired || isLite && !hasAllUnread {
 		return
 	}
-	parent, _, isLite := lite.Topic(r.queue.Topic).Split()
 	awaitsBinding := isLite && r.group != "" && !p.IsBound(r.group, parent)
 	if awaitsBinding {
 		return
@@ -31,24 +32,29 @@ func (p *Policy) countFirstOffset(rules map[store.QueueID]store.Rule, r reader) 
 		return
 	}
 	rule := rules[r.queue]
-	if message.IsLightQueue(r.queue.Topic) {
+	switch {
+	case !hasAllUnread && r.queue.ID == 0:
+		rule.PendingBytes += metadata.OffsetBytes(1) + metadata.FirstReadBytes(r.group, r.queue.Topic)
+	case !hasAllUnread:
+		rule.PendingBytes += metadata.OffsetBytes(1)
+	case message.IsLightQueue(r.queue.Topic):
 		rule.NewReaders++
 		rule.PendingBytes += int64(namesPerLightOffset * len(r.group))
-	} else {
+	default:
 		rule.PendingBytes += int64(firstOffsetBytes + namesPerOffset*(len(r.group)+len(r.queue.Topic)))
 	}
 	rules[r.queue] = rule
 }
 
-// countSubscribers adds the groups that lack their retry topic, and the subscriptions that would cover a new lite topic.
+// countSubscribers adds the missing topics for retries and dead letters, and the subscriptions that would cover a new lite topic.
 func (p *Policy) countSubscribers(rules map[store.QueueID]store.Rule) {
 	for s := range p.Scopes() {
-		retry := store.QueueID{Topic: message.RetryTopic(s.Group)}
-		_, hasStarted := p.Meta.Topics.Stored(retry.Topic)
-		if !hasStarted && !message.IsSystemGroup(s.Group) {
-			rule := rules[retry]
-			rule.PendingBytes = metadata.FirstStartBytes(s.Group)
-			rules[retry] = rule
+		for _, own := range [...]string{message.RetryTopic(s.Group), message.DLQTopic(s.Group)} {
+			if _, exists := p.Meta.Topics.Stored(own); !exists && !message.IsSystemGroup(s.Group) {
+				rule := rules[store.QueueID{Topic: own}]
+				rule.PendingBytes += metadata.TopicBytes(own)
+				rules[store.QueueID{Topic: own}] = rule
+			}
 		}
 		for _, r := range p.Subscriptions(s) {
 			if groups.Keeps(r) && !message.IsLightQueue(r.Topic) && p.coversLite(s.Group, r.Topic) {

@@ -303,13 +303,17 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 // settingsHolders returns the topics, groups and subscriptions, if they take notable space.
 func (p *Policy) settingsHolders() []holder {
 	topics, groups := p.Meta.Topics.All(), p.Groups()
-	bytes := int64(len(topics))*metadata.TopicBytes + int64(len(groups))*metadata.GroupBytes
+	var bytes int64
+	for _, topic := range topics {
+		bytes += metadata.TopicBytes(topic.Name)
+	}
 	var subscriptions, most int
 	var largest string
 	for _, group := range groups {
+		bytes += metadata.GroupBytes(group)
 		n := 0
 		for _, r := range p.Records(group) {
-			bytes += metadata.SubscriptionBytes + int64(len(r.Topic))
+			bytes += metadata.SubscriptionBytes(r.Topic)
 			if r.State != protocol.SubscriptionDeleted {
 				n++
 			}
@@ -319,7 +323,6 @@ func (p *Policy) settingsHolders() []holder {
 			largest, most = group, n
 		}
 	}
-	bytes *= metadata.Copies
 	if bytes < minSettingsBytes {
 		return nil
 	}

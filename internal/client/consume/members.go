@@ -2,7 +2,6 @@ package consume
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -118,8 +117,8 @@ func (al *allocator) reregister(ctx context.Context, rd *round, brokers []string
 // groupRefused reports whether a broker lacks the consumer group and will not create it. The code alone does
 // not show that: it is also the response to a commit that precedes the group's first heartbeat.
 func groupRefused(err error) bool {
-	if errors.Is(err, protocol.ErrDiskFull) {
-		return strings.Contains(protocol.AsError(err).Remark, remark.NoRoomForNew)
+	if client.LacksRoom(err) {
+		return true
 	}
 	return client.ErrorCode(err) == protocol.SubscriptionGroupNotExist && strings.Contains(protocol.AsError(err).Remark, remark.NoAutoGroup)
 }

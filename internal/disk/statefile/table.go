@@ -33,13 +33,15 @@ type TableConfig[V any] struct {
 type Table[V any] struct {
 	cfg  TableConfig[V]
 	file *Journaled // nil = memory only
+	// admit is the function of SetAdmission, or nil.
+	admit func(changed []V) error
 
 	byName      sync.Map    // name -> *entry[V]; written under mu
 	hasUnlogged atomic.Bool // len(unlogged) > 0
 
 	turn slowlock.Mutex // serializes Update and Compact; held during file I/O, taken before mu
 
-	mu      sync.RWMutex // guards the rest; a leaf
+	mu      sync.RWMutex // guards the rest
 	version protocol.DataVersion
 	entries []*entry[V]         // sorted by name
 	unsaved map[string]struct{} // names whose entries differ from the file
@@ -85,6 +87,10 @@ func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) 
 	t.publishLocked(tx, 0)
 	return t, nil
 }
+
+// SetAdmission lets admit refuse the new values of each Update and Amend, while Get still returns the
+// old ones. It must not wait, or use another method of the table. Call SetAdmission before any change.
+func (t *Table[V]) SetAdmission(admit func(changed []V) error) { t.admit = admit }
 
 // Damaged returns the reason why OpenTable used the backup, or nil if it did not. It needs TableConfig.File.
 func (t *Table[V]) Damaged() error { return t.file.Damaged() }
@@ -160,7 +166,9 @@ func (t *Table[V]) update(now time.Time, edit func(*Tx[V]) error) (_ Diff[V], ov
 	tx, base := t.beginLocked(), t.version
 	t.overlapping = []func(*Tx[V]){}
 	t.mu.Unlock()
-	err = edit(tx)
+	if err = edit(tx); err == nil {
+		err = tx.admit()
+	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -248,6 +256,11 @@ func (t *Table[V]) entry(name string) *entry[V] {
 func (t *Table[V]) editLocked(now time.Time, edit func(*Tx[V])) Diff[V] {
 	tx := t.beginLocked()
 	edit(tx)
+	return t.commitEditLocked(now, tx, edit)
+}
+
+// commitEditLocked is editLocked after edit has run on tx.
+func (t *Table[V]) commitEditLocked(now time.Time, tx *Tx[V], edit func(*Tx[V])) Diff[V] {
 	if tx.Changed() && !tx.versionSet {
 		tx.NextVersion(now)
 	}

@@ -55,7 +55,7 @@ func TestRandomCopiesAndAReplayGiveTheMastersTable(t *testing.T) {
 		for step := 1; step <= 60; step++ {
 			name := fmt.Sprint("n", rng.IntN(3))
 			amend := func() {
-				master.Amend(time.Time{}, name, nil, func(tx *Tx[setting]) {
+				_, _ = master.Amend(time.Time{}, name, nil, func(tx *Tx[setting]) {
 					s, _ := tx.Get(name)
 					tx.Put(setting{name, s.Saved, step})
 				})

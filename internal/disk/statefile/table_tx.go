@@ -1,6 +1,7 @@
 package statefile
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 	"time"
@@ -72,6 +73,20 @@ func (tx *Tx[V]) Delete(names ...string) {
 
 // Changed reports whether any value differs from the table.
 func (tx *Tx[V]) Changed() bool { return len(tx.edits) > 0 }
+
+// admit passes the new values to the table's admission, sorted by name.
+func (tx *Tx[V]) admit() error {
+	if tx.table.admit == nil || !tx.Changed() {
+		return nil
+	}
+	var changed []V
+	for _, name := range slices.Sorted(maps.Keys(tx.edits)) {
+		if e := tx.edits[name]; e != nil {
+			changed = append(changed, e.value)
+		}
+	}
+	return tx.table.admit(changed)
+}
 
 // Version returns the table's version, or the one that was set.
 func (tx *Tx[V]) Version() protocol.DataVersion { return tx.version }

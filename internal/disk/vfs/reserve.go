@@ -72,6 +72,13 @@ func (r *Reserve) Lend(keep int64) (giveBack func()) {
 	}
 }
 
+// Size returns the bytes that the reserve holds, or will hold once the disk allows.
+func (r *Reserve) Size() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return max(r.size, r.held)
+}
+
 // Lent returns the bytes that Lend has freed for the current borrowers.
 func (r *Reserve) Lent() int64 {
 	r.mu.Lock()
