@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -267,5 +269,23 @@ func TestARunningConsumerDrainsAFullBrokerThatRefusesItsNewTopic(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.Empty(t, r.c.Master("broker-a").Status().Kept)
 		require.NoError(t, co.Subscribe(t.Context(), "wide", pocketmq.Filter{}))
+	})
+}
+
+func TestTheReserveGrowsOnlyIntoTheRoomForSends(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		r.fill()
+		dir := r.c.Master("broker-a").Dir()
+		reserve := func() int64 {
+			time.Sleep(time.Minute)
+			return diskUsage(filepath.Join(dir, "reserve"))
+		}
+		before := reserve()
+		const growth = 256 << 10
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "config", "grown"), make([]byte, growth), 0o600))
+		assert.Equal(t, before, reserve())
+		r.size.Add(1 << 20)
+		assert.GreaterOrEqual(t, reserve(), before+growth)
 	})
 }
