@@ -151,7 +151,7 @@ type BrokerConfig struct {
 	MaxPullMessages int
 	// CommitLogFileSize is the soft limit of a log file in bytes, at least 4 KiB
 	// [4 MiB, or a 64th of MaxBytes or of a small disk] (mappedFileSizeCommitLog). The newest file is kept in memory,
-	// which takes 2 to 4 times its size.
+	// which takes 2 to 4 times its size. With KeepUnconsumed, a lowered size needs a start with room to spare.
 	CommitLogFileSize int64
 	// CacheBytes sizes the cache for random reads of older messages, 1 MiB to 1 TiB
 	// [32 MiB]; -1 = none. The first such read creates it.
@@ -217,7 +217,8 @@ type BrokerConfig struct {
 	// [256 MiB]; -1 = no check. Reads continue. Below four times this value the oldest
 	// files are deleted, consumed or not (MessagesDeleted), but only if that frees
 	// enough. On a small disk the default is a sixth of the disk, and files are deleted below
-	// a third. A cluster without a Dir has no such check.
+	// a third. A cluster without a Dir has no such check. With Durable or KeepUnconsumed, -1 lets sends
+	// take the room for delivery, so the broker may stop until space is freed; 1 keeps only that room.
 	MinFreeBytes int64
 	// FreeBytes returns the free space of a directory's disk; nil queries the
 	// operating system. It runs on its own goroutine, one call at a time. While it

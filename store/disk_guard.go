@@ -113,6 +113,14 @@ type diskProbe struct {
 // active reports whether the guard has a limit to watch.
 func (g *diskGuard) active() bool { return g.cfg.MinFreeBytes > 0 || g.cfg.MaxBytes > 0 }
 
+// warnIfUnchecked reports that the invariant of space_rule.go does not hold.
+func (g *diskGuard) warnIfUnchecked() {
+	if g.cfg.keeps() && !g.active() && !g.cfg.Throwaway {
+		g.cfg.Logger.Warn("store: free space is not checked, so a full disk leaves no room for delivery; set MinFreeBytes to 1 or more, or set MaxBytes",
+			"dir", g.cfg.Dir)
+	}
+}
+
 // measure collects the result of a finished probe, or starts one if none is running. Its end wakes the janitor.
 func (g *diskGuard) measure() {
 	if g.cfg.MinFreeBytes <= 0 {

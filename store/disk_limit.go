@@ -44,6 +44,24 @@ func (c Config) fitDisk() Config {
 	return c
 }
 
+// deferSmallerFiles keeps the size of the stored files for this run if Config.FileSize was lowered, and
+// the overhead of moving the log into smaller files could take the shares. It follows measureFirst.
+func (g *diskGuard) deferSmallerFiles() {
+	files, size := int64(len(g.log.Files())), g.log.Size()
+	room := g.ledger.room()
+	if !g.cfg.keeps() || files == 0 || room < 0 {
+		return
+	}
+	earlier := min(size/files, DefaultFileSize, max(g.cfg.capacity/filesPerLimit, minScaledFileSize))
+	moreFiles := min(size/g.cfg.FileSize, g.log.Written()-g.log.First()+1) - files
+	if earlier > 2*g.cfg.FileSize && moreFiles*fileOverhead > room/4 {
+		g.cfg.Logger.Warn("store: there is no room to move the log into smaller files, so they keep their size until a start with more room",
+			"dir", g.cfg.Dir, "configured", g.cfg.FileSize, "size", earlier)
+		g.cfg.FileSize = earlier
+		g.log.FileSize = earlier
+	}
+}
+
 // writeBytes returns the size at which a write takes no further batch or copy. A write goes into
 // one file, which the cleaner must copy at once.
 func (c *Config) writeBytes() int64 {

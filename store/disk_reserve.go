@@ -56,9 +56,12 @@ func (g *diskGuard) keepReserve(measure bool) {
 		g.reservedAt = files[len(files)-1].Base
 		g.sizeReserve()
 	}
+	size := g.wantedReserve
 	least := roundUpReserve(g.metadataBytes - g.configBytes.Load() + reserveWork)
-	allowed := max(least, g.reserve.Size()+g.roomForReserve())
-	g.reserve.Resize(min(g.wantedReserve, allowed))
+	if present := max(g.reserve.Size(), least); size > present && g.cfg.keeps() && g.active() {
+		size = present + g.ledger.takeRoom(size-present) // like a message, the part for the owner's files must leave the shares
+	}
+	g.reserve.Resize(size)
 }
 
 // sizeReserve measures the owner's files, and sets wantedReserve.
@@ -80,19 +83,4 @@ func (g *diskGuard) sizeReserve() {
 
 func roundUpReserve(bytes int64) int64 {
 	return (bytes + reserveSlack - 1) / reserveSlack * reserveSlack
-}
-
-// roomForReserve returns by how much the part for the owner's files may grow. Like a message, it must leave the shares.
-func (g *diskGuard) roomForReserve() int64 {
-	if !g.cfg.keeps() || !g.active() {
-		return g.wantedReserve
-	}
-	isMeasured := g.probe == nil && g.measuredAt.Load() > 0 // the last measurement includes its earlier growth
-	if !isMeasured {
-		return 0
-	}
-	if room := g.ledger.room(); room >= 0 {
-		return room
-	}
-	return g.wantedReserve
 }

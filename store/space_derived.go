@@ -22,14 +22,32 @@ func (s *survey) withMostKeys(bytes int64) int64 {
 	return max(bytes+keys, s.withKeys(bytes))
 }
 
+// keysAfterReset returns the index entries of a step that moves a whole file, beyond those of a step of some bytes.
+func (s *survey) keysAfterReset(step int64) int64 {
+	if len(s.files) == 1 { // no deletion would return that room, and the store is empty enough
+		return 0
+	}
+	var logBytes, largestFile int64
+	for _, f := range s.files {
+		logBytes += f.Bytes()
+		largestFile = max(largestFile, f.Bytes())
+	}
+	density := max(s.peakKeyDensity, float64(s.indexBytes)/float64(max(logBytes, 1)))
+	keys := scaled(largestFile+fileOverhead, density-usualKeyDensity)
+	return max(min(keys, s.indexBytes)-(s.withMostKeys(step)-step), 0)
+}
+
 // addDerivedFiles adds the most by which they grow while the live records are moved.
 func (c *counting) addDerivedFiles() {
 	if c.records > 0 {
 		c.owed += c.checkpointGrowth()
 	}
-	if c.cfg.keeps() && (c.records > 0 || c.waiting) {
-		size := c.index.Size()
-		c.indexBytes = size.Total
+	if !c.cfg.keeps() {
+		return
+	}
+	size := c.index.Size()
+	c.indexBytes = size.Total
+	if c.records > 0 || c.waiting {
 		c.keyDensity = float64(size.Total) / float64(max(c.log.Size(), c.cfg.FileSize))
 		c.owed += c.indexGrowth(size) + c.extentGrowth()
 	}

@@ -160,13 +160,13 @@ func (l *ledger) unseenLocked() (sum admitted) {
 func (l *ledger) overestimates() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.unseenLocked().end > 0 || l.stateLocked().uncountedDebt > 0
+	return l.unseenLocked().end > 0 || l.mu.metadata.unseen > 0 || l.stateLocked().uncountedDebt > 0
 }
 
 func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 	state, unseen := l.mu.state, l.unseenLocked()
 	for i, lim := range state.limits {
-		free := lim.free - unseen.bytes
+		free := lim.free - unseen.bytes - l.mu.metadata.unseen
 		var floor int64
 		switch {
 		case p == ForMessage:
@@ -375,6 +375,7 @@ type demands struct {
 	fanOut            int64
 	keyDensity        float64
 	refused           int64 // refusal.extra, or 0
+	metadataGrows     bool  // so a measurement may see a file together with its replacement
 }
 
 func (l *ledger) demands(fanOut int64) demands {
@@ -382,6 +383,7 @@ func (l *ledger) demands(fanOut int64) demands {
 	defer l.mu.Unlock()
 	l.mu.fanOut = max(l.mu.fanOut, fanOut)
 	d := demands{borrowed: l.mu.step.borrowed, stepEnd: l.mu.step.end, fanOut: l.mu.fanOut, keyDensity: l.mu.keyDensity}
+	d.metadataGrows = l.mu.metadata.unseen > 0
 	if nowMillis()-l.mu.refusal.at <= refusalMillis {
 		d.refused = l.mu.refusal.extra
 	}
@@ -392,12 +394,16 @@ func (l *ledger) demands(fanOut int64) demands {
 func (l *ledger) room() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	return l.roomLocked()
+}
+
+func (l *ledger) roomLocked() int64 {
 	if l.mu.state == nil || len(l.mu.state.limits) == 0 {
 		return -1
 	}
 	room, unseen := int64(math.MaxInt64), l.unseenLocked()
 	for _, lim := range l.mu.state.limits {
-		room = min(room, lim.free+l.mu.step.borrowed-unseen.bytes-lim.needed(l.mu.state.load))
+		room = min(room, lim.free+l.mu.step.borrowed-unseen.bytes-l.mu.metadata.unseen-lim.needed(l.mu.state.load))
 	}
 	return max(room, 0)
 }

@@ -2,7 +2,7 @@ package store
 
 // The owner's files share the disk with the log. See docs/internals/space.md, "Metadata".
 
-// metadataGrowth is the admitted growth of the owner's files that no measurement has seen, in bytes.
+// metadataGrowth is the admitted growth of the owner's files and of the reserve that no measurement has seen, in bytes.
 type metadataGrowth struct {
 	unseen   int64
 	measured int64 // the part of unseen that precedes the running measurement
@@ -28,6 +28,7 @@ func (l *ledger) admitMetadata(size int64) (measures bool, _ error) {
 	defer l.mu.Unlock()
 	state := l.stateLocked()
 	ld, unseen := state.load, l.mu.metadata.unseen+size
+	appended := l.unseenLocked()
 	for _, lim := range state.limits {
 		measures = measures || unseen > lim.unit()/4
 		isSmall := state.metadataBytes+ld.readers.pending+unseen < lim.unit()
@@ -35,13 +36,28 @@ func (l *ledger) admitMetadata(size int64) (measures bool, _ error) {
 			continue
 		}
 		afterCleaning := lim.free + lim.missing(ld) - lim.unit()/2
-		floor := unseen + max(afterCleaning, ld.debt+lim.shares(ld).cleaning)
+		floor := unseen + appended.bytes + appended.later + max(afterCleaning, ld.debt+lim.shares(ld).cleaning)
 		if lim.free < floor {
 			return false, l.refusalOf(lim, lim.free, floor, state.used)
 		}
 	}
 	l.mu.metadata.unseen = unseen
 	return measures, nil
+}
+
+// takeRoom admits as much of some growth as sends could take. Before the first measurement that is none.
+func (l *ledger) takeRoom(wanted int64) (taken int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.state == nil {
+		return 0
+	}
+	taken = wanted
+	if room := l.roomLocked(); room >= 0 {
+		taken = min(wanted, max(room-l.unseenLocked().later, 0))
+	}
+	l.mu.metadata.unseen += taken
+	return taken
 }
 
 // hasUnseenMetadata reports whether the owner's files must be measured before the next measurement.

@@ -46,6 +46,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 	if ld.live > 0 {
 		ld.step = max(ld.step, min(cfg.stepBytes(ld.live, ld.largest), ld.live+fileOverhead))
 	}
+	ld.consumed += s.keysAfterReset(ld.step)
 	ld.step = s.withMostKeys(ld.step)
 	return ld
 }

@@ -123,6 +123,8 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.signals.start()
 	s.guard.keepReserve(true)
 	s.guard.measureFirst()
+	s.guard.deferSmallerFiles()
+	s.guard.warnIfUnchecked()
 	s.guard.count = s.retention.surveyForSpace
 	go s.flusher.run()
 	go s.janitor.run()

@@ -441,7 +441,8 @@ func (h *fullHistory) restartWithNewLimit() {
 	size := h.size()
 	wasAdmitted := h.bounded && old > 0 && old <= limit
 	h.limit = limit
-	h.bounded = wasAdmitted || size <= limit/3
+	unindexed := int64(len(h.messages) * h.mix.Keys * indexedKeyBytes) // if they all wait
+	h.bounded = wasAdmitted || size+unindexed <= limit/3
 	h.rec.Op("restart with a limit of %d KiB and a directory of %d KiB, killed: %v", limit>>10, size>>10, killed)
 	h.start()
 	for _, g := range running {

@@ -21,7 +21,8 @@ type lateLiteRig struct {
 	sent  int
 	delay time.Duration // of the messages
 
-	failing atomic.Bool // all handlers
+	failing  atomic.Bool // all handlers
+	refusals error       // of the last startAtOnce
 }
 
 func newLateLiteRig(t *testing.T) *lateLiteRig {
@@ -61,6 +62,7 @@ func (r *lateLiteRig) start(group string) error {
 // startAtOnce returns the groups that the broker has refused.
 func (r *lateLiteRig) startAtOnce(groups []string) (refused []string) {
 	errs := make([]error, len(groups))
+	defer func() { r.refusals = errors.Join(errs...) }()
 	var wg sync.WaitGroup
 	for i, group := range groups {
 		wg.Go(func() { errs[i] = r.start(group) })
@@ -130,12 +132,7 @@ func TestLiteGroupsThatAreDeclaredLateSurviveAnOutage(t *testing.T) {
 		require.NotEmpty(t, refused)
 		require.Less(t, len(refused), len(groups))
 		assert.NotContains(t, r.log.String(), uncleanableWarning)
-		binding := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "T"}}
-		var errs error
-		for _, group := range refused {
-			errs = errors.Join(errs, r.c.Admin().UpdateGroup(t.Context(), group, binding))
-		}
-		require.ErrorContains(t, errs, "Admin.DeleteSubscription")
+		require.ErrorContains(t, r.refusals, "Admin.DeleteSubscription")
 		for _, group := range refused {
 			require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), group, "T"))
 		}

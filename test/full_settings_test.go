@@ -151,8 +151,10 @@ func TestSendsLeaveTheRoomForTheFirstStartOfGroups(t *testing.T) {
 	})
 }
 
-// declareGroups returns the names of some new groups that subscribe to the topics.
+// declareGroups enlarges the disk for some new groups that subscribe to the topics, and returns their names.
 func (r settingsRig) declareGroups(n int, topics ...string) (groups []string) {
+	r.size.Add(3 << 20)
+	time.Sleep(time.Minute)
 	for i := range n {
 		groups = append(groups, fmt.Sprintf("%0100d", i))
 		for _, topic := range topics {
@@ -179,9 +181,7 @@ func TestSendsLeaveTheRoomForOffsetsInEmptyQueues(t *testing.T) {
 func TestAFullBrokerRefusesQueuesWhoseOffsetsDoNotFit(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newSettingsRig(t)
-		for _, group := range r.declareGroups(60, "other") {
-			require.NoError(t, r.visit(group, "other"))
-		}
+		r.declareGroups(60, "other")
 		r.fill()
 		grow := func(queues int) error {
 			return r.c.Admin().UpdateTopic(t.Context(), "other", pocketmq.TopicUpdate{ReadQueues: &queues})
@@ -287,5 +287,56 @@ func TestTheReserveGrowsOnlyIntoTheRoomForSends(t *testing.T) {
 		assert.Equal(t, before, reserve())
 		r.size.Add(1 << 20)
 		assert.GreaterOrEqual(t, reserve(), before+growth)
+	})
+}
+
+func TestTheFirstReaderOfManyTopicsDrainsAFullBroker(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		queues := lightQueues(strings.Repeat("q", 60), 300)
+		for i := 0; ; i++ {
+			m := &pocketmq.Message{Topic: "other", Body: make([]byte, 2<<10), LightQueues: []string{queues[i%len(queues)]}}
+			if err := second(r.p.Send(t.Context(), m)); err != nil {
+				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+				require.Greater(t, i, len(queues))
+				break
+			}
+		}
+		require.NoError(t, r.visit("first", queues...))
+		time.Sleep(time.Minute)
+		assert.Empty(t, r.c.Master("broker-a").Status().Kept)
+		assert.NotContains(t, r.log.String(), uncleanableWarning)
+	})
+}
+
+func TestSmallerFilesDoNotStopAFullBroker(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		for second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 2<<10)})) == nil {
+		}
+		require.NoError(t, r.c.Close())
+		r.cfg.Groups[0].Config.CommitLogFileSize = 4 << 10
+		r.c = run(t, r.cfg)
+		receiving(t, r.c, "T")
+		r.requireDrained()
+		assert.Contains(t, r.log.String(), "smaller files")
+	})
+}
+
+func TestABrokerWarnsIfItKeepsMessagesWithoutCheckingItsSpace(t *testing.T) {
+	type setting struct {
+		cfg   pocketmq.ClusterConfig
+		warns bool
+	}
+	eachInBubble(t, map[string]setting{
+		"durable":     {pocketmq.ClusterConfig{Durable: true}, true},
+		"limited":     {pocketmq.ClusterConfig{Durable: true, MaxBytes: 8 << 20}, false},
+		"not durable": {pocketmq.ClusterConfig{}, false},
+	}, func(t *testing.T, s setting) {
+		var log warningLines
+		s.cfg.Dir = t.TempDir()
+		s.cfg.Groups = pair(0, pocketmq.BrokerConfig{MinFreeBytes: -1, Logger: log.logger()})
+		run(t, s.cfg)
+		assert.Equal(t, s.warns, strings.Contains(log.String(), "no room for delivery"))
 	})
 }

@@ -41,7 +41,7 @@ func (b *Broker) metadataMaintainer() func(context.Context) {
 // space outside the log: the expiry of empty lite topics, and the rewrite of the metadata.
 func (b *Broker) noteRefusal() {
 	b.refusedSend.Store(true)
-	b.lite.Wake()
+	b.lite.NoteRefusal()
 }
 
 // lacksSpace reports whether the store is full, or a send was refused since the last call.

@@ -52,14 +52,15 @@ func (s *Service) report(ctx context.Context, err error) {
 // Differs: RocketMQ deletes a backlog without a report, also while a consumer works on it.
 func (s *Service) Expire(ctx context.Context) error { return s.expire(ctx, s.Expirations, true) }
 
-// yield deletes the empty lite topics of all parents, if the names take more space than sends have left.
+// yield deletes the empty lite topics of all parents, if a send was refused or the names take more space than sends have left.
 func (s *Service) yield(ctx context.Context) error {
 	st := s.Storage.Store()
+	wasRefused := s.refusedSend.Swap(false)
 	names := int64(st.LightQueueCount())
 	if names == 0 {
 		return nil
 	}
-	if room := st.Usage().RoomBytes; room < 0 || room > names*retain.NameBytes {
+	if room := st.Usage().RoomBytes; room < 0 || room > names*retain.NameBytes && !wasRefused {
 		return nil
 	}
 	limits := make(map[string]time.Duration)

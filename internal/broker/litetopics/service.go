@@ -2,6 +2,7 @@ package litetopics
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
@@ -29,6 +30,8 @@ type Service struct {
 	Config
 	turn slowlock.Mutex // held for a whole change of subscriptions
 	wake chan struct{}  // one slot: see Wake
+
+	refusedSend atomic.Bool // since the last yield
 
 	admissions admissions
 }
@@ -63,6 +66,12 @@ func (s *Service) Start(tasks *node.Tasks) {
 
 // Wake makes the master look for lite topics and offsets that only take space. It does not block.
 func (s *Service) Wake() { node.Signal(s.wake) }
+
+// NoteRefusal is Wake after a refused send.
+func (s *Service) NoteRefusal() {
+	s.refusedSend.Store(true)
+	s.Wake()
+}
 
 // freeSpace serves Wake until ctx ends.
 func (s *Service) freeSpace(ctx context.Context) {

@@ -181,7 +181,9 @@ func (m *Metadata) Compact() error {
 // Shrink frees what deleted entries still take in the tables' files, journals and backups. Deliveries
 // of kept messages may need that space, so it then uses the store's reserve.
 func (m *Metadata) Shrink() error {
-	shrink := func() error { return errors.Join(m.Persist(), m.Topics.Shrink(), m.Groups.Shrink(), m.Offsets.Shrink()) }
+	shrink := func() error {
+		return errors.Join(m.Persist(), m.Topics.Shrink(), m.Groups.Shrink(), m.Offsets.Shrink())
+	}
 	if !m.KeepsUnconsumed() {
 		return shrink()
 	}

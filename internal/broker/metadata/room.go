@@ -78,11 +78,20 @@ func (m *Metadata) admitTopics(changed []protocol.TopicConfig) error {
 		case !exists:
 			g.add("topic", c.Name, TopicBytes(c.Name))
 		case added > 0:
-			readers := len(m.Offsets.OfQueue(c.Name, 0))
-			g.add("queues of topic", c.Name, OffsetBytes(added*readers))
+			g.add("queues of topic", c.Name, OffsetBytes(added*m.subscribers(c.Name)))
 		}
 	}
 	return m.admit(g)
+}
+
+// subscribers counts the groups with a subscription of a topic.
+func (m *Metadata) subscribers(topic string) (n int) {
+	for c := range m.Groups.Unordered() {
+		if groups.Keeps(groups.Records(c.Records).Of(topic)) {
+			n++
+		}
+	}
+	return n
 }
 
 // admitGroups admits new groups, and the topics that a group names for the first time.
@@ -90,25 +99,44 @@ func (m *Metadata) admitGroups(changed []protocol.GroupConfig) error {
 	if !m.limitsGrowth() {
 		return nil
 	}
-	var g growth
+	if m.admit(m.growthOf(changed, m.HasOffsets)) == nil {
+		return nil
+	}
+	// Sends have left the room for the first subscription of a topic with durable messages. Finding those is slow.
+	subscribed := make(map[string]bool)
+	for c := range m.Groups.Unordered() {
+		for _, r := range c.Records {
+			subscribed[r.Topic] = subscribed[r.Topic] || groups.Keeps(r)
+		}
+	}
+	return m.admit(m.growthOf(changed, func(group, topic string) bool {
+		isFirst := m.Mark.Any() && !subscribed[topic] && m.storage.Store().QueueCount(topic) > 0
+		subscribed[topic] = true
+		return isFirst || m.HasOffsets(group, topic)
+	}))
+}
+
+// growthOf returns that of changed groups, without the topics that hasRoom reports.
+func (m *Metadata) growthOf(changed []protocol.GroupConfig, hasRoom func(group, topic string) bool) (g growth) {
 	for _, c := range changed {
 		old, exists := m.Groups.Get(c.Name)
-		topics := slices.DeleteFunc(addedTopics(old, c), func(topic string) bool { return m.HasOffsets(c.Name, topic) })
 		if !exists && !message.IsSystemGroup(c.Name) {
 			ownTopics := TopicBytes(message.RetryTopic(c.Name)) + TopicBytes(message.DLQTopic(c.Name))
 			g.add("consumer group", c.Name, GroupBytes(c.Name)+ownTopics)
 		}
-		for _, topic := range topics {
+		for _, topic := range addedTopics(old, c) {
 			config, _ := m.Topics.Get(topic)
 			bytes := SubscriptionBytes(topic) + FirstReadBytes(c.Name, topic) + OffsetBytes(config.ReadQueues)
-			if exists {
+			switch {
+			case hasRoom(c.Name, topic):
+			case exists:
 				g.add("subscription to topic", topic, bytes)
-			} else {
+			default:
 				g.bytes += bytes
 			}
 		}
 	}
-	return m.admit(g)
+	return g
 }
 
 // addedTopics returns those for which c has a subscription or a consume mode, and old has neither.

@@ -32,6 +32,10 @@ func (p *Policy) countFirstOffset(rules map[store.QueueID]store.Rule, r reader) 
 		return
 	}
 	rule := rules[r.queue]
+	awaitsSubscription := r.group == "" && !isLite
+	if awaitsSubscription && r.queue.ID == 0 {
+		rule.PendingBytes += metadata.SubscriptionBytes(r.queue.Topic)
+	}
 	switch {
 	case !hasAllUnread && r.queue.ID == 0:
 		rule.PendingBytes += metadata.OffsetBytes(1) + metadata.FirstReadBytes(r.group, r.queue.Topic)

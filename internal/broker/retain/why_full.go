@@ -177,9 +177,12 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 		return nil
 	}
 	var example reader
-	var most int64
+	var most, firstSubscriptions int64
 	for _, name := range slices.Sorted(maps.Keys(longest)) {
 		r := longest[name]
+		if r.group == "" {
+			firstSubscriptions += metadata.SubscriptionBytes(name)
+		}
 		size := r.lag * p.meanSize(r.queue, r.next)
 		messages += r.lag
 		records += size
@@ -193,7 +196,7 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 		sharers := min(max(lightQueueCount(v), 1), int64(len(longest)))
 		records = max(records/sharers, most)
 	}
-	bytes := records + messages*entryBytes + int64(len(longest))*NameBytes
+	bytes := records + messages*entryBytes + int64(len(longest))*NameBytes + firstSubscriptions
 	what := fmt.Sprintf("%s messages in %d light queues, such as %s", p.keeps(messages), len(longest), name)
 	if example.group == "" {
 		what += ", which has no subscription"

@@ -2,6 +2,7 @@ package statefile
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -89,7 +90,7 @@ func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) 
 }
 
 // SetAdmission lets admit refuse the new values of each Update and Amend, while Get still returns the
-// old ones. It must not wait, or use another method of the table. Call SetAdmission before any change.
+// old ones. It must not wait, or call a method of the table that locks. Call SetAdmission before any change.
 func (t *Table[V]) SetAdmission(admit func(changed []V) error) { t.admit = admit }
 
 // Damaged returns the reason why OpenTable used the backup, or nil if it did not. It needs TableConfig.File.
@@ -107,6 +108,13 @@ func (t *Table[V]) Get(name string) (value V, ok bool) {
 func (t *Table[V]) Has(name string) bool {
 	_, ok := t.byName.Load(name)
 	return ok
+}
+
+// Unordered visits the values in any order. Like Get, it takes no lock.
+func (t *Table[V]) Unordered() iter.Seq[V] {
+	return func(yield func(V) bool) {
+		t.byName.Range(func(_, e any) bool { return yield(e.(*entry[V]).value) })
+	}
 }
 
 // Version returns the data version.
