@@ -85,6 +85,8 @@ const (
 	manyKeys = 600
 	// indexedKeyBytes is an entry of the key index.
 	indexedKeyBytes = 12
+	// keyTextBytes is a key in its record, with the separator.
+	keyTextBytes = 3
 	// longestWait is the longest delay of a message or a retry.
 	longestWait = 4 * time.Minute
 	// transactionImmunity is the time before the first check.
