@@ -39,6 +39,8 @@ type polling struct {
 	sought, announced bool  // the caller has used Seek; a commit has told the broker since
 	listed            bool  // in poller.returned
 	failure           error // see queueTable.failPoll
+
+	pause time.Duration // before the next pull; see unclaim
 }
 
 // newPolling returns the initial state of a queue with the given committed offset.
@@ -223,7 +225,7 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 		}
 		cancel()
 		if err != nil {
-			po.unclaim(h, t.offset)
+			err = po.unclaim(h, t.offset, err)
 			break
 		}
 	}
@@ -251,13 +253,20 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 	return msgs, err
 }
 
-// unclaim moves a queue back to offset, which a Poll has claimed but not returned.
-func (po *poller) unclaim(h *heldQueue, offset int64) {
+// unclaim moves a queue back to offset, whose message a Poll has failed to send back. It returns the
+// error for the caller. If the broker only lacks space, there is none, and the queue pauses.
+func (po *poller) unclaim(h *heldQueue, offset int64, failure error) error {
+	var pause time.Duration
+	if lacksSpace(failure) {
+		po.log.Debug("a polled queue waits for space at its broker", "queue", h.queue, "offset", offset, "error", failure)
+		pause, failure = spaceProbe, nil
+	}
 	po.table.mu.Lock()
 	if h.pq.gone || h.poll.taken <= offset { // dropped or moved back meanwhile
 		po.table.mu.Unlock()
-		return
+		return failure
 	}
+	h.poll.pause = pause
 	po.table.cachedBytes -= h.pq.jump(offset)
 	h.poll.taken = offset
 	h.seeks++
@@ -265,6 +274,7 @@ func (po *poller) unclaim(h *heldQueue, offset int64) {
 	po.table.mu.Unlock()
 	cancelPull()
 	signalRoom(wake)
+	return failure
 }
 
 // ErrNotHeld is returned for a queue that the consumer does not hold.

@@ -59,13 +59,27 @@ func (pl *puller) start(h *heldQueue) {
 func (pl *puller) loop(ctx context.Context, h *heldQueue) {
 	for pl.awaitRoom(ctx, h) {
 		turn, end := pl.pullContext(ctx, h)
-		wait := pl.pull(turn, h)
+		wait := pl.takePause(h)
+		if wait == 0 {
+			wait = pl.pull(turn, h)
+		}
 		pl.flow.unreserve(h)
 		if wait > 0 {
 			_ = node.Sleep(turn, wait)
 		}
 		end()
 	}
+}
+
+// takePause returns the time that a polled queue must wait before its next pull, once.
+func (pl *puller) takePause(h *heldQueue) (pause time.Duration) {
+	if !h.poll.on {
+		return 0
+	}
+	pl.table.mu.Lock()
+	defer pl.table.mu.Unlock()
+	pause, h.poll.pause = h.poll.pause, 0
+	return pause
 }
 
 // pullContext returns the context of one pull and the pause after it. For a polled queue, a seek
