@@ -88,9 +88,11 @@ type diskGuard struct {
 	verdict        *verdict        // until conclude
 	measuring      []chan struct{} // values of awaited that conclude closes
 	unfreed        unfreed
-	deletesForDisk bool // the deletion for the last measurement is for the disk, not only for Config.MaxBytes
-	warnedUnknown  bool // it was logged that the free space is unknown
-	warnedShort    bool // it was logged that deleting would not suffice
+	indexGrowth    growthSum
+	metadataGrowth growthSum // with the reserve
+	deletesForDisk bool      // the deletion for the last measurement is for the disk, not only for Config.MaxBytes
+	warnedUnknown  bool      // it was logged that the free space is unknown
+	warnedShort    bool      // it was logged that deleting would not suffice
 
 	warnedUncleanable bool // it was logged that the cleaner lacks its share
 }
@@ -99,9 +101,9 @@ type diskGuard struct {
 type diskProbe struct {
 	begun   time.Time
 	awaited *chan struct{}
-	// The positions of the log then, and all bytes that it had ever held.
+	// The positions of the log then, and all bytes that it, the key index and the owner's files had grown by.
 	first, dispatched, written int64
-	logged                     int64
+	grown                      int64
 	checkpoints                int64 // signals.checkpoints then
 	unwrittenKeys              int64 // bytes of the key index that were only in memory
 
@@ -168,12 +170,14 @@ func (g *diskGuard) beginMeasurement() *diskProbe {
 	g.measuredAt.Store(nowMillis())
 	probe := &diskProbe{begun: time.Now(), first: g.log.First(), dispatched: g.dispatched(), written: g.log.Written()}
 	probe.checkpoints = g.signals.checkpoints.Load()
-	probe.unwrittenKeys = g.index.Size().Unwritten
+	index := g.index.Size()
+	probe.unwrittenKeys = index.Unwritten
+	probe.grown = g.indexGrowth.add(index.Total-index.Unwritten) + g.metadataGrowth.add(g.configBytes.Load()+g.reserve.Size())
 	g.ledger.beginMeasurement(g.nextPosition())
 	probe.awaited = g.awaited.Swap(nil)
 	if files := g.log.Files(); len(files) > 0 {
 		last := files[len(files)-1]
-		probe.logged = last.Header.Bytes + last.Bytes()
+		probe.grown += last.Header.Bytes + last.Bytes()
 	}
 	return probe
 }
@@ -227,7 +231,7 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 	} else {
 		free = min(free, math.MaxInt64/4) // so that sums cannot overflow
 		g.diskFree.Store(max(free, 1))
-		g.noteCapacity(free + probe.logged)
+		g.noteCapacity(free + probe.grown)
 		free = max(free-g.indexedSince(probe), 0)
 		state.limits = append(state.limits, g.cfg.diskLimit(free))
 		state.usable = g.usableBytes(free)

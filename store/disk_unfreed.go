@@ -9,14 +9,23 @@ const (
 	testBackoff = 4
 )
 
+// growthSum adds up the increases of a size.
+type growthSum struct{ last, total int64 }
+
+func (s *growthSum) add(size int64) (total int64) {
+	s.total += max(size-s.last, 0)
+	s.last = size
+	return s.total
+}
+
 // unfreed tracks deletions for disk space until the disk shows them. It never does while a
 // snapshot or a hard link keeps the blocks, and further deletions would then lose messages for
 // nothing. The janitor owns it.
 type unfreed struct {
 	bytes int64     // deleted, and not shown yet
 	since time.Time // of the first of those deletions
-	// lowest is the lowest capacity since then. The capacity is the free space plus all that the log has ever
-	// held, so only deletions and other programs change it.
+	// lowest is the lowest capacity since then. The capacity is the free space plus all that the directory has
+	// grown by, so only deletions and other programs change it.
 	lowest, capacity int64
 
 	stopped  bool
