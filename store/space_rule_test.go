@@ -132,3 +132,17 @@ func TestResumedTransactionsLeaveTheShareOfOutcomes(t *testing.T) {
 		assert.Equal(t, l.unit()/4, l.floors(ld, l.room(ld)).resumable, "with %d bytes of outcomes", ld.outcomes)
 	}
 }
+
+func TestGrowingFilesDoNotHideTheSpaceOfADeletion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const growth = 1 << 20
+		cfg := testConfig(t)
+		s := mustOpen(t, cfg)
+		require.NoError(t, s.Close())
+		before := s.guard.beginMeasurement().grown
+		s.guard.configBytes.Add(growth)
+		assert.EqualValues(t, before+growth, s.guard.beginMeasurement().grown)
+		s.guard.configBytes.Add(-growth)
+		assert.EqualValues(t, before+growth, s.guard.beginMeasurement().grown, "a file that shrinks frees space like a deletion")
+	})
+}

@@ -273,11 +273,23 @@ func (h *fullHistory) resendDeadLetters() {
 	}
 }
 
+// resendsAreSlow reports a broker so far above its limit that it searches very many small index
+// files for each moved dead letter. Thousands of resends in one instant would look like a spin.
+func (h *fullHistory) resendsAreSlow() bool { return h.limit > 0 && h.size() > 2*h.limit }
+
 // resendDuringFaults resends dead letters to groups that cannot finish them, so it may lack space.
 func (h *fullHistory) resendDuringFaults() {
 	for _, g := range h.groups {
+		var ids []string // nil = all
+		if h.resendsAreSlow() {
+			oldest, err := h.c.Admin().DeadLetters(h.t.Context(), g.name, pocketmq.Query{OldestFirst: true, Max: 100})
+			require.NoError(h.t, err)
+			for _, m := range oldest {
+				ids = append(ids, m.MsgID)
+			}
+		}
 		h.allowRepeats(g)
-		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, nil)
+		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, ids)
 		h.rec.Op("resend %d dead letters of group %s: %v", len(resent), g.name, err)
 		if err != nil {
 			require.ErrorIs(h.t, err, pocketmq.ErrDiskFull)

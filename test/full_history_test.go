@@ -511,7 +511,7 @@ func (h *fullHistory) drain() {
 		defer h.stopResumer()
 	}
 	finished := h.within(began.Add(drainTime), func() bool {
-		if h.mix.Resends {
+		if h.mix.Resends && !h.resendsAreSlow() {
 			h.resendDeadLetters()
 		} else {
 			h.deleteDeadLetters()
