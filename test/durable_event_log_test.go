@@ -126,3 +126,23 @@ func TestAnEventLogReportsWhatAPopGroupMissesBeforeItsFirstMessage(t *testing.T)
 		assert.EqualValues(t, 5, r.lost()["g T age"])
 	})
 }
+
+// Each bubble begins at the same time, so the second one has a clock that was set back by a day.
+func TestAFullEventLogSaysThatItsClockWasSetBack(t *testing.T) {
+	t.Parallel()
+	cfg := pocketmq.ClusterConfig{
+		Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, Topics: map[string]int{"T": 1}, TopicMaxAge: map[string]time.Duration{"T": eventAge},
+	}
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(24 * time.Hour)
+		require.NoError(t, second(producer(t, run(t, cfg), pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "ahead"))))
+	})
+	synctest.Test(t, func(t *testing.T) {
+		p := producer(t, run(t, cfg), pocketmq.ProducerConfig{CompressOver: -1})
+		var err error
+		for err == nil {
+			_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 32<<10)})
+		}
+		assert.ErrorContains(t, err, "none expires for 24h0m0s, because the clock was set back")
+	})
+}

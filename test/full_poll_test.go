@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,5 +46,50 @@ func TestPollWaitsForTheRoomToPassOnTheRetriesOfOtherTopics(t *testing.T) {
 				delete(unread, m.MsgID)
 			}
 		}
+	})
+}
+
+func TestPollPassesOnRetriesWhileDeadLettersFillTheBroker(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		ctx := t.Context()
+		c := run(t, pocketmq.ClusterConfig{
+			Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, Topics: map[string]int{"T": 1, "U": 1, "V": 1}, Transport: over,
+		})
+		failing := consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "G", Subscriptions: all("T", "U"),
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Minute) },
+		})
+		p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+		const foreign = 10
+		for _, topic := range append(slices.Repeat([]string{"U"}, foreign), "T") {
+			require.NoError(t, second(p.Send(ctx, &pocketmq.Message{Topic: topic, Body: make([]byte, 20<<10)})))
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, failing.Shutdown(ctx))
+		for second(p.Send(ctx, &pocketmq.Message{Topic: "V", Body: make([]byte, 3<<10)})) == nil {
+		}
+		consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "dead", Subscriptions: all("V"),
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(errTrial) },
+		})
+		time.Sleep(2 * time.Minute)
+
+		poll := func(topic string, wanted int) {
+			polled, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "G", Subscriptions: all(topic)})
+			require.NoError(t, err)
+			ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+			defer cancel()
+			for wanted > 0 {
+				messages, err := polled.Poll(ctx)
+				require.NoError(t, err)
+				for _, m := range messages {
+					require.EqualValues(t, 1, m.ReconsumeTimes, "passing it on is no attempt")
+				}
+				wanted -= len(messages)
+			}
+			require.NoError(t, polled.Shutdown(ctx))
+		}
+		poll("T", 1)
+		poll("U", foreign)
 	})
 }

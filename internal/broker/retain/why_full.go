@@ -224,6 +224,10 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
 	case p.Meta.Mark.Any() && p.Meta.MaxAge(b.Topic) > 0 && !message.HoldsCopies(b.Topic):
 		what = fmt.Sprintf("messages of topic %s for its maximum age", b.Topic)
 		remedy = "wait, or lower that age"
+		if ahead := time.Until(p.Storage.Store().LastStoreTime()); ahead > time.Minute {
+			what += fmt.Sprintf(", and none expires for %v, because the clock was set back", ahead.Round(time.Minute))
+			remedy = "add space until then, or delete the topic (Admin.DeleteTopic)"
+		}
 	case b.Group == "" && b.Topic == message.DiscardedTransactionTopic:
 		what = "discarded transactions in topic " + b.Topic
 		remedy = "consume them"

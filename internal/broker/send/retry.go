@@ -162,7 +162,11 @@ func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerS
 		return rec, protocol.Errorf(protocol.SystemError, "look message by offset failed, %d: %v", q.Position, err)
 	}
 	rec = h.copyRecord(v)
-	rec.Properties = message.WithLastError(rec.Properties, q.LastError)
+	if hasFailed := q.Attempts >= 0; hasFailed {
+		rec.Properties = message.WithLastError(rec.Properties, q.LastError)
+	} else {
+		rec.ReconsumeTimes = v.ReconsumeTimes()
+	}
 	if isResend(q) && string(v.Topic()) == message.DLQTopic(q.Group) {
 		rec.Properties = markResent(rec.Properties)
 	}

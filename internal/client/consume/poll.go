@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
@@ -219,9 +218,7 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 		if cause != nil {
 			err = po.redelivery.setAside(ctx, h.queue, t, cause)
 		} else {
-			req := fallback(po.cfg, t.data, -1, verdict{level: foreignLevel}) // it uses up no attempt
-			req.MaxReconsumeTimes = new(int32(math.MaxInt32))
-			err = po.redelivery.sendToRetry(ctx, "", nil, req)
+			err = po.redelivery.passOn(ctx, h.queue, t)
 		}
 		cancel()
 		if err != nil {

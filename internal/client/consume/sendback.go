@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strconv"
 	"sync/atomic"
@@ -236,6 +237,10 @@ func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, v 
 
 // requestSendBack sends the send-back request to the master that has the message.
 func (re *redelivery) requestSendBack(ctx context.Context, broker string, t taken, v verdict, reason string) error {
+	return re.brokers.callMaster(ctx, broker, sendBackTimeout, sendOnly(re.sendBackRequest(t, v, reason)))
+}
+
+func (re *redelivery) sendBackRequest(t taken, v verdict, reason string) *protocol.ConsumerSendMsgBackRequest {
 	rec := message.View(t.data)
 	props := rec.Properties()
 	id, _ := message.PropertyBytes(props, message.PropUniqKey)
@@ -262,7 +267,7 @@ func (re *redelivery) requestSendBack(ctx context.Context, broker string, t take
 		most := int32(re.cfg.MaxReconsume)
 		req.MaxReconsumeTimes = &most
 	}
-	return re.brokers.callMaster(ctx, broker, sendBackTimeout, sendOnly(req))
+	return req
 }
 
 // fallbackFor is fallback with the handler's error.
@@ -374,6 +379,22 @@ func (re *redelivery) sendToRetry(ctx context.Context, last string, failure erro
 // either.
 func stored(err error) bool {
 	return errors.Is(err, protocol.ErrFlushDiskTimeout) || errors.Is(err, protocol.ErrFlushSlaveTimeout) || errors.Is(err, protocol.ErrSlaveNotAvailable)
+}
+
+// passOn stores a retry again for the other members, without using up an attempt. RocketMQ counts
+// each send-back as one, so it sends a copy. A full broker has further room only for a send-back.
+func (re *redelivery) passOn(ctx context.Context, q message.Queue, t taken) error {
+	unlimited := new(int32(math.MaxInt32))
+	req := fallback(re.cfg, t.data, -1, verdict{level: foreignLevel})
+	req.MaxReconsumeTimes = unlimited
+	err := re.sendToRetry(ctx, "", nil, req)
+	if !lacksSpace(err) || client.IsBatchItem(t.data) {
+		return err
+	}
+	back := re.sendBackRequest(t, verdict{level: foreignLevel}, "")
+	back.Attempts = -1
+	back.MaxReconsumeTimes = unlimited
+	return re.brokers.callMaster(ctx, q.BrokerName, sendBackTimeout, sendOnly(back))
 }
 
 // setAside turns an undecodable message into a dead letter, if q keeps any, and reports it. After
