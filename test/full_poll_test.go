@@ -93,3 +93,44 @@ func TestPollPassesOnRetriesWhileDeadLettersFillTheBroker(t *testing.T) {
 		poll("U", foreign)
 	})
 }
+
+func TestALateCommitDoesNotMultiplyTheRetriesOfOtherTopics(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "U": 1}})
+		failing := consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "G", Subscriptions: all("T", "U"),
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Minute) },
+		})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		const foreign = 10
+		for _, topic := range slices.Concat([]string{"T"}, slices.Repeat([]string{"U"}, foreign), []string{"T"}) {
+			require.NoError(t, second(p.Send(ctx, text(topic, "failing"))))
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, failing.Shutdown(ctx))
+		time.Sleep(time.Minute)
+
+		polled, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "G", Subscriptions: all("T"), ManualCommit: true})
+		require.NoError(t, err)
+		pollFor := func(d time.Duration) (n int) {
+			ctx, cancel := context.WithTimeout(ctx, d)
+			defer cancel()
+			for ctx.Err() == nil {
+				messages, _ := polled.Poll(ctx)
+				n += len(messages)
+			}
+			return n
+		}
+		retries := func() int64 {
+			_, end, err := c.Admin().OffsetsAt(ctx, "%RETRY%G", pocketmq.FromFirstOffset)
+			require.NoError(t, err)
+			return end[queue("%RETRY%G", "broker-a", 0)]
+		}
+		require.Equal(t, 2, pollFor(10*time.Minute), "also the one behind the others")
+		require.EqualValues(t, 2+2*foreign, retries())
+		require.NoError(t, polled.Commit(ctx))
+		pollFor(45 * time.Second)
+		require.EqualValues(t, 2+3*foreign, retries(), "they are passed on again")
+	})
+}

@@ -226,7 +226,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
 		remedy = "wait, or lower that age"
 		if ahead := time.Until(p.Storage.Store().LastStoreTime()); ahead > time.Minute {
 			what += fmt.Sprintf(", and none expires for %v, because the clock was set back", ahead.Round(time.Minute))
-			remedy = "add space until then, or delete the topic (Admin.DeleteTopic)"
+			remedy = "add space until then, or delete the topic (Admin.DeleteTopic) and create it again with that age"
 		}
 	case b.Group == "" && b.Topic == message.DiscardedTransactionTopic:
 		what = "discarded transactions in topic " + b.Topic

@@ -28,6 +28,19 @@ type poller struct {
 // left to the others; see subscriptions.foreign.
 const foreignLevel = 4
 
+// maxUncommittedPassing is how long a ManualCommit consumer passes on retries whose originals it has
+// not committed. Their copies return to it after foreignLevel, and would multiply.
+const maxUncommittedPassing = 10 * time.Second
+
+// errAwaitsCommit pauses a retry queue after maxUncommittedPassing.
+var errAwaitsCommit = errors.New("the retries of other topics wait for a commit")
+
+// passedOn is the first retry that a queue has passed on since its last commit.
+type passedOn struct {
+	offset int64
+	at     time.Time // zero if there is none
+}
+
 // polling is the state of a polled queue. Guarded by queueTable.mu.
 type polling struct {
 	on                bool
@@ -39,7 +52,8 @@ type polling struct {
 	listed            bool  // in poller.returned
 	failure           error // see queueTable.failPoll
 
-	pause time.Duration // before the next pull; see unclaim
+	pause  time.Duration // before the next pull; see unclaim
+	passed passedOn
 }
 
 // newPolling returns the initial state of a queue with the given committed offset.
@@ -218,7 +232,7 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 		if cause != nil {
 			err = po.redelivery.setAside(ctx, h.queue, t, cause)
 		} else {
-			err = po.redelivery.passOn(ctx, h.queue, t)
+			err = po.passOn(ctx, h, t)
 		}
 		cancel()
 		if err != nil {
@@ -250,12 +264,27 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 	return msgs, err
 }
 
+// passOn leaves a retry to the other members, or returns errAwaitsCommit.
+func (po *poller) passOn(ctx context.Context, h *heldQueue, t taken) error {
+	po.table.mu.Lock()
+	first := h.poll.passed
+	isUncommitted := !first.at.IsZero() && h.poll.due <= first.offset && t.offset > first.offset
+	if !isUncommitted {
+		h.poll.passed = passedOn{t.offset, time.Now()}
+	}
+	po.table.mu.Unlock()
+	if po.cfg.ManualCommit && isUncommitted && time.Since(first.at) > maxUncommittedPassing {
+		return errAwaitsCommit
+	}
+	return po.redelivery.passOn(ctx, h.queue, t)
+}
+
 // unclaim moves a queue back to offset, whose message a Poll has failed to send back. It returns the
-// error for the caller. If the broker only lacks space, there is none, and the queue pauses.
+// error for the caller. If that only awaits space or a commit, there is none, and the queue pauses.
 func (po *poller) unclaim(h *heldQueue, offset int64, failure error) error {
 	var pause time.Duration
-	if lacksSpace(failure) {
-		po.log.Debug("a polled queue waits for space at its broker", "queue", h.queue, "offset", offset, "error", failure)
+	if lacksSpace(failure) || errors.Is(failure, errAwaitsCommit) {
+		po.log.Debug("a polled queue pauses", "queue", h.queue, "offset", offset, "error", failure)
 		pause, failure = spaceProbe, nil
 	}
 	po.table.mu.Lock()
