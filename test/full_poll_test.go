@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -98,6 +99,7 @@ func TestALateCommitDoesNotMultiplyTheRetriesOfOtherTopics(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx := t.Context()
 		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "U": 1}})
+		var log warningLines
 		failing := consumer(t, c, pocketmq.ConsumerConfig{
 			Group: "G", Subscriptions: all("T", "U"),
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Minute) },
@@ -111,7 +113,7 @@ func TestALateCommitDoesNotMultiplyTheRetriesOfOtherTopics(t *testing.T) {
 		require.NoError(t, failing.Shutdown(ctx))
 		time.Sleep(time.Minute)
 
-		polled, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "G", Subscriptions: all("T"), ManualCommit: true})
+		polled, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "G", Subscriptions: all("T"), ManualCommit: true, Logger: log.logger()})
 		require.NoError(t, err)
 		pollFor := func(d time.Duration) (n int) {
 			ctx, cancel := context.WithTimeout(ctx, d)
@@ -129,6 +131,7 @@ func TestALateCommitDoesNotMultiplyTheRetriesOfOtherTopics(t *testing.T) {
 		}
 		require.Equal(t, 2, pollFor(10*time.Minute), "also the one behind the others")
 		require.EqualValues(t, 2+2*foreign, retries())
+		require.Equal(t, 1, strings.Count(log.String(), "call Commit"), log.String())
 		require.NoError(t, polled.Commit(ctx))
 		pollFor(45 * time.Second)
 		require.EqualValues(t, 2+3*foreign, retries(), "they are passed on again")

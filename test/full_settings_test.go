@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // settingsRig is a small disk with a backlog for the group "stopped".
@@ -269,6 +270,23 @@ func TestARunningConsumerDrainsAFullBrokerThatRefusesItsNewTopic(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.Empty(t, r.c.Master("broker-a").Status().Kept)
 		require.NoError(t, co.Subscribe(t.Context(), "wide", pocketmq.Filter{}))
+	})
+}
+
+func TestARefusedTopicOfOneMemberDoesNotRefuseAnother(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "wide", ReadQueues: 256}))
+		r.fill()
+		r.useUpRoom()
+		join := func(topic string) error {
+			member := protocol.ConsumerData{Group: "stopped", Subscriptions: []protocol.Subscription{protocol.SubscriptionOf(topic, "*", nil, nil, 1)}}
+			beat := &protocol.HeartbeatRequest{ClientID: topic, Consumers: []protocol.ConsumerData{member}}
+			return second(dial(t, r.c, "broker-a").Heartbeat(t.Context(), beat))
+		}
+		require.ErrorIs(t, join("wide"), pocketmq.ErrDiskFull)
+		require.NoError(t, join("T"))
+		r.requireDrained()
 	})
 }
 

@@ -69,10 +69,21 @@ func (h *Handlers) heartbeat(_ context.Context, session *node.Session, q *protoc
 	if len(q.Producers) > 0 {
 		h.ProducerJoined()
 	}
-	if refusal != nil && len(q.Consumers) == 1 { // the member stays, and reads its other topics
-		return nil, refusal
+	if refusal != nil && len(q.Consumers) == 1 {
+		if err := h.useOwnTopics(q.Consumers[0]); err != nil {
+			return nil, err // the member stays, and reads its other topics
+		}
 	}
 	return &protocol.HeartbeatResponse{SubscriptionsWanted: wanted || q.Fingerprint == 0}, nil
+}
+
+// useOwnTopics begins the subscriptions of one member, so that the refused topic of another does not refuse it too.
+func (h *Handlers) useOwnTopics(c protocol.ConsumerData) error {
+	var topics []string
+	for _, sub := range c.Subscriptions {
+		topics = append(topics, sub.Topic)
+	}
+	return h.Progress.Use(c.Group, topics...)
 }
 
 // createGroups creates missing consumer groups and their %RETRY% topics. A broadcasting group

@@ -33,7 +33,7 @@ const foreignLevel = 4
 const maxUncommittedPassing = 10 * time.Second
 
 // errAwaitsCommit pauses a retry queue after maxUncommittedPassing.
-var errAwaitsCommit = errors.New("the retries of other topics wait for a commit")
+var errAwaitsCommit = errors.New("its retries of other topics go back to the group only after a commit: call Commit")
 
 // passedOn is the first retry that a queue has passed on since its last commit.
 type passedOn struct {
@@ -52,8 +52,9 @@ type polling struct {
 	listed            bool  // in poller.returned
 	failure           error // see queueTable.failPoll
 
-	pause  time.Duration // before the next pull; see unclaim
-	passed passedOn
+	pause     time.Duration // before the next pull; see unclaim
+	hasPaused bool          // only the first pause is logged
+	passed    passedOn
 }
 
 // newPolling returns the initial state of a queue with the given committed offset.
@@ -284,7 +285,7 @@ func (po *poller) passOn(ctx context.Context, h *heldQueue, t taken) error {
 func (po *poller) unclaim(h *heldQueue, offset int64, failure error) error {
 	var pause time.Duration
 	if lacksSpace(failure) || errors.Is(failure, errAwaitsCommit) {
-		po.log.Debug("a polled queue pauses", "queue", h.queue, "offset", offset, "error", failure)
+		po.warnOfPause(h, offset, failure)
 		pause, failure = spaceProbe, nil
 	}
 	po.table.mu.Lock()
@@ -301,6 +302,17 @@ func (po *poller) unclaim(h *heldQueue, offset int64, failure error) error {
 	cancelPull()
 	signalRoom(wake)
 	return failure
+}
+
+// warnOfPause logs the first pause of a queue, which Poll does not report.
+func (po *poller) warnOfPause(h *heldQueue, offset int64, cause error) {
+	po.table.mu.Lock()
+	isFirst := !h.poll.hasPaused
+	h.poll.hasPaused = true
+	po.table.mu.Unlock()
+	if isFirst {
+		po.log.Warn("Poll pauses a queue, and continues with the others", "queue", h.queue, "offset", offset, "error", cause)
+	}
 }
 
 // ErrNotHeld is returned for a queue that the consumer does not hold.
