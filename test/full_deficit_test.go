@@ -38,7 +38,7 @@ type deficitRig struct {
 	measurement atomic.Int64 // the time.Duration that it takes to measure the disk
 }
 
-func newDeficitRig(t *testing.T) *deficitRig {
+func newDeficitRig(t *testing.T, changes ...func(*pocketmq.ClusterConfig)) *deficitRig {
 	r := &deficitRig{t: t}
 	r.size.Store(12 << 20)
 	broker := pocketmq.BrokerConfig{
@@ -49,6 +49,9 @@ func newDeficitRig(t *testing.T) *deficitRig {
 		},
 	}
 	r.cfg = pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: pair(0, broker)}
+	for _, change := range changes {
+		change(&r.cfg)
+	}
 	r.c = run(t, r.cfg)
 	receiving(t, r.c, "T")
 	r.p = producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})

@@ -20,8 +20,8 @@ import (
 // settingsRig is a small disk with a backlog for the group "stopped".
 type settingsRig struct{ *deficitRig }
 
-func newSettingsRig(t *testing.T) settingsRig {
-	r := settingsRig{newDeficitRig(t)}
+func newSettingsRig(t *testing.T, changes ...func(*pocketmq.ClusterConfig)) settingsRig {
+	r := settingsRig{newDeficitRig(t, changes...)}
 	r.size.Store(3 << 20)
 	require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "stopped", "T"))
 	require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "other"}))
@@ -46,11 +46,13 @@ func (r settingsRig) start(group, topic string) error {
 	}))
 }
 
-// useUpRoom creates groups until one is refused.
-func (r settingsRig) useUpRoom() {
-	for i := 0; r.c.Admin().CreateSubscription(r.t.Context(), fmt.Sprint("created", i), "other") == nil; i++ {
+// useUpRoom creates groups until one is refused, and returns their number.
+func (r settingsRig) useUpRoom() (created int) {
+	for r.c.Admin().CreateSubscription(r.t.Context(), fmt.Sprint("created", created), "other") == nil {
+		created++
 		time.Sleep(time.Second)
 	}
+	return created
 }
 
 func (r settingsRig) free() int64 {
