@@ -85,8 +85,8 @@ type ConsumerSendMsgBackRequest struct {
 	// RocketMQ ignores it.
 	Delay time.Duration
 	// Attempts is the least ReconsumeTimes of the copy. It is set by a consumer that has also
-	// retried the message by itself. If it is negative, the message has not failed, and keeps its
-	// ReconsumeTimes and LastError. RocketMQ ignores it.
+	// retried the message by itself. If it is negative, no handler got the message: a group without
+	// retry queues does not drop it, and a retry keeps its ReconsumeTimes and LastError. RocketMQ ignores it.
 	Attempts int
 }
 

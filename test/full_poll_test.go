@@ -137,3 +137,23 @@ func TestALateCommitDoesNotMultiplyTheRetriesOfOtherTopics(t *testing.T) {
 		require.EqualValues(t, 2+3*foreign, retries(), "they are passed on again")
 	})
 }
+
+func TestAGroupWithoutRetryQueuesKeepsAnUndecodableMessage(t *testing.T) {
+	eachInBubble(t, map[string]pocketmq.ConsumerConfig{
+		"pull": {}, "pop": {Pop: true}, "orderly": {Orderly: true},
+	}, func(t *testing.T, cfg pocketmq.ConsumerConfig) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
+		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", RetryQueues: -1}))
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		require.NoError(t, second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 64<<10)})))
+		cfg.Group = "G"
+		cfg.Subscriptions = all("T")
+		cfg.InflateLimit = 8 << 10
+		cfg.Handler = new(inbox).handler("c")
+		consumer(t, c, cfg)
+		time.Sleep(time.Minute)
+		jobs, err := c.Admin().JobCounts(t.Context(), "G")
+		require.NoError(t, err)
+		require.Equal(t, pocketmq.JobCounts{Dead: 1}, jobs)
+	})
+}

@@ -55,7 +55,7 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	if err := h.checkResend(group, q); err != nil {
 		return nil, err
 	}
-	if dropsFailed(group) {
+	if dropsFailed(group) && hasFailed(q) {
 		return &protocol.ConsumerSendMsgBackResponse{}, nil
 	}
 	rec, err := h.retryRecord(group, q)
@@ -98,9 +98,15 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	return &protocol.ConsumerSendMsgBackResponse{}, nil
 }
 
+// hasFailed reports whether a handler got the message of a send-back.
+func hasFailed(q *protocol.ConsumerSendMsgBackRequest) bool { return q.Attempts >= 0 }
+
+// isUnlimited reports the retry limit of a resend, and of a retry that a consumer leaves to other members.
+func isUnlimited(limit *int32) bool { return limit != nil && *limit == math.MaxInt32 }
+
 // isResend reports whether a send-back has the form that Admin.ResendDeadLetter gives it.
 func isResend(q *protocol.ConsumerSendMsgBackRequest) bool {
-	return q.DelayLevel == 1 && q.MaxReconsumeTimes != nil && *q.MaxReconsumeTimes == math.MaxInt32
+	return q.DelayLevel == 1 && isUnlimited(q.MaxReconsumeTimes)
 }
 
 // markResent marks the copy of a dead letter. Its ReconsumeTimes counts the resend as a failure.
@@ -162,7 +168,7 @@ func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerS
 		return rec, protocol.Errorf(protocol.SystemError, "look message by offset failed, %d: %v", q.Position, err)
 	}
 	rec = h.copyRecord(v)
-	if hasFailed := q.Attempts >= 0; hasFailed {
+	if hasFailed(q) || q.DelayLevel < 0 {
 		rec.Properties = message.WithLastError(rec.Properties, q.LastError)
 	} else {
 		rec.ReconsumeTimes = v.ReconsumeTimes()
@@ -281,7 +287,7 @@ func (h *Handlers) retryOrDeadLetter(q *protocol.SendMessageRequest) (topic prot
 	switch {
 	case err != nil:
 		return topic, false, err
-	case dropsFailed(group) && q.ReconsumeTimes > 0:
+	case dropsFailed(group) && q.ReconsumeTimes > 0 && !isUnlimited(q.MaxReconsumeTimes):
 		return topic, false, errDropped
 	case int(q.ReconsumeTimes) > retryLimit(group, q.MaxReconsumeTimes) || h.Locks.Holds(group.Name, time.Now()):
 		topic, err = h.deadLetterTopic(group.Name)

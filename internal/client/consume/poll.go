@@ -24,23 +24,6 @@ type poller struct {
 	returned   []*heldQueue // with messages returned since the last Poll began; guarded by queueTable.mu
 }
 
-// foreignLevel is the delay level after which the group gets a retry again that this member has
-// left to the others; see subscriptions.foreign.
-const foreignLevel = 4
-
-// maxUncommittedPassing is how long a ManualCommit consumer passes on retries whose originals it has
-// not committed. Their copies return to it after foreignLevel, and would multiply.
-const maxUncommittedPassing = 10 * time.Second
-
-// errAwaitsCommit pauses a retry queue after maxUncommittedPassing.
-var errAwaitsCommit = errors.New("its retries of other topics go back to the group only after a commit: call Commit")
-
-// passedOn is the first retry that a queue has passed on since its last commit.
-type passedOn struct {
-	offset int64
-	at     time.Time // zero if there is none
-}
-
 // polling is the state of a polled queue. Guarded by queueTable.mu.
 type polling struct {
 	on                bool
@@ -49,12 +32,12 @@ type polling struct {
 	due               int64 // the offset to commit; -1 if none
 	decoding          int   // Poll calls that have claimed messages and not returned
 	sought, announced bool  // the caller has used Seek; a commit has told the broker since
-	listed            bool  // in poller.returned
+	unfinished        bool  // position is due only after Commit or, without ManualCommit, the next Poll
 	failure           error // see queueTable.failPoll
 
 	pause     time.Duration // before the next pull; see unclaim
-	hasPaused bool          // only the first pause is logged
-	passed    passedOn
+	hasPaused bool          // see pauseAt
+	passedAt  time.Time     // when it passed on the first retry that is not due; zero if there is none
 }
 
 // newPolling returns the initial state of a queue with the given committed offset.
@@ -66,6 +49,13 @@ func newPolling(on bool, committed int64) polling {
 // broker must stop skipping finished messages.
 func (p *polling) announces() bool { return p.sought && !p.announced && p.due >= 0 }
 
+// finish makes the position due.
+func (p *polling) finish() {
+	p.due = p.position
+	p.unfinished = false
+	p.passedAt = time.Time{}
+}
+
 // skipLocked moves a polled queue past messages that the filter skipped. They are
 // committed once the messages before them are finished.
 func (h *heldQueue) skipLocked(autoCommit bool) {
@@ -73,8 +63,8 @@ func (h *heldQueue) skipLocked(autoCommit bool) {
 	p.taken = h.pq.commit()
 	if p.decoding == 0 {
 		p.position = p.taken
-		if autoCommit && !p.listed {
-			p.due = p.position
+		if autoCommit && !p.unfinished {
+			p.finish()
 		}
 	}
 }
@@ -118,9 +108,9 @@ func (po *poller) finishReturned() {
 	po.table.mu.Lock()
 	defer po.table.mu.Unlock()
 	for i, h := range po.returned {
-		h.poll.listed = false
+		h.poll.unfinished = false
 		if !h.pq.gone && h.poll.decoding == 0 {
-			h.poll.due = h.poll.position
+			h.poll.finish()
 		}
 		po.returned[i] = nil
 	}
@@ -183,6 +173,9 @@ func (po *poller) claimLocked(most int) (*heldQueue, []taken, error) {
 		if h.blocked {
 			continue // reblock lists it again
 		}
+		if h.poll.decoding > 0 && h.queue.Topic == po.cfg.retryTopic {
+			continue // one call at a time passes on its retries, and then lists it again
+		}
 		if h.pop != nil { // the caller of Receive pops it
 			if !h.poppableLocked() {
 				continue
@@ -229,15 +222,8 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 			msgs = append(msgs, m)
 			continue
 		}
-		ctx, cancel := po.tasks.within(ctx)
-		if cause != nil {
-			err = po.redelivery.setAside(ctx, h.queue, t, cause)
-		} else {
-			err = po.passOn(ctx, h, t)
-		}
-		cancel()
-		if err != nil {
-			err = po.unclaim(h, t.offset, err)
+		var stored bool
+		if stored, err = po.sendBack(ctx, h, t, cause); !stored {
 			break
 		}
 	}
@@ -250,13 +236,7 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 	po.stats.counters.Consumed += int64(len(msgs))
 	h.poll.decoding--
 	if h.poll.decoding == 0 {
-		h.poll.position = h.poll.taken
-		if len(msgs) == 0 && h.queue.Topic == po.cfg.retryTopic && max(h.poll.due, 0) == claimed[0].offset {
-			h.poll.due = h.poll.position // they were passed on, and a repeat would copy them again
-		} else if !po.cfg.ManualCommit && !h.poll.listed {
-			h.poll.listed = true
-			po.returned = append(po.returned, h)
-		}
+		po.advanceLocked(h, len(msgs))
 	}
 	po.table.mu.Unlock()
 	for _, release := range repaid {
@@ -265,33 +245,53 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 	return msgs, err
 }
 
-// passOn leaves a retry to the other members, or returns errAwaitsCommit.
-func (po *poller) passOn(ctx context.Context, h *heldQueue, t taken) error {
-	po.table.mu.Lock()
-	first := h.poll.passed
-	isUncommitted := !first.at.IsZero() && h.poll.due <= first.offset && t.offset > first.offset
-	if !isUncommitted {
-		h.poll.passed = passedOn{t.offset, time.Now()}
+// advanceLocked moves the position of a queue after its last handOver, which returns some messages.
+func (po *poller) advanceLocked(h *heldQueue, returned int) {
+	p := &h.poll
+	p.position = p.taken
+	isRetryQueue := h.queue.Topic == po.cfg.retryTopic
+	switch {
+	case p.unfinished:
+	case isRetryQueue && returned == 0:
+		p.finish() // they were passed on, and a repeat would copy them again
+	default:
+		p.unfinished = true
+		if !po.cfg.ManualCommit {
+			po.returned = append(po.returned, h)
+		}
 	}
-	po.table.mu.Unlock()
-	if po.cfg.ManualCommit && isUncommitted && time.Since(first.at) > maxUncommittedPassing {
-		return errAwaitsCommit
+	if isRetryQueue && (h.pq.ready() > 0 || p.failure != nil) {
+		po.table.listLocked(h)
 	}
-	return po.redelivery.passOn(ctx, h.queue, t)
 }
 
-// unclaim moves a queue back to offset, whose message a Poll has failed to send back. It returns the
-// error for the caller. If that only awaits space or a commit, there is none, and the queue pauses.
-func (po *poller) unclaim(h *heldQueue, offset int64, failure error) error {
-	var pause time.Duration
-	if lacksSpace(failure) || errors.Is(failure, errAwaitsCommit) {
-		po.warnOfPause(h, offset, failure)
-		pause, failure = spaceProbe, nil
+// sendBack sets an undecodable message aside, or else passes on a retry. If that is not stored, the queue resumes at
+// the message. The error is for the caller of Poll, which gets none for a lack of space or a retry that only has to wait.
+func (po *poller) sendBack(ctx context.Context, h *heldQueue, t taken, undecodable error) (stored bool, err error) {
+	ctx, cancel := po.tasks.within(ctx)
+	defer cancel()
+	if undecodable != nil {
+		err = po.redelivery.setAside(ctx, h.queue, t, undecodable)
+	} else {
+		err = po.passOn(ctx, h, t)
 	}
+	switch {
+	case err == nil:
+		return true, nil
+	case lacksSpace(err), undecodable == nil && ctx.Err() == nil:
+		po.pauseAt(h, t.offset, err)
+		return false, nil
+	}
+	po.unclaim(h, t.offset, 0)
+	return false, err
+}
+
+// unclaim moves a queue back to offset, whose message a Poll has failed to send back. Its next pull waits for pause.
+func (po *poller) unclaim(h *heldQueue, offset int64, pause time.Duration) {
 	po.table.mu.Lock()
 	if h.pq.gone || h.poll.taken <= offset { // dropped or moved back meanwhile
 		po.table.mu.Unlock()
-		return failure
+		return
 	}
 	h.poll.pause = pause
 	po.table.cachedBytes -= h.pq.jump(offset)
@@ -301,18 +301,18 @@ func (po *poller) unclaim(h *heldQueue, offset int64, failure error) error {
 	po.table.mu.Unlock()
 	cancelPull()
 	signalRoom(wake)
-	return failure
 }
 
-// warnOfPause logs the first pause of a queue, which Poll does not report.
-func (po *poller) warnOfPause(h *heldQueue, offset int64, cause error) {
+// pauseAt is unclaim for a failure that Poll does not report. It logs the first one of a queue.
+func (po *poller) pauseAt(h *heldQueue, offset int64, failure error) {
 	po.table.mu.Lock()
 	isFirst := !h.poll.hasPaused
 	h.poll.hasPaused = true
 	po.table.mu.Unlock()
 	if isFirst {
-		po.log.Warn("Poll pauses a queue, and continues with the others", "queue", h.queue, "offset", offset, "error", cause)
+		po.log.Warn("Poll pauses a queue, and continues with the others", "queue", h.queue, "offset", offset, "error", failure)
 	}
+	po.unclaim(h, offset, spaceProbe)
 }
 
 // ErrNotHeld is returned for a queue that the consumer does not hold.
@@ -347,7 +347,7 @@ func (c *Consumer) Commit(ctx context.Context) error {
 	r.table.mu.Lock()
 	for _, h := range r.table.held {
 		if h.poll.position >= 0 {
-			h.poll.due = h.poll.position
+			h.poll.finish()
 		}
 		if h.poll.due != h.committed || h.poll.announces() {
 			queues = append(queues, h)

@@ -193,7 +193,9 @@ func (h *heldQueue) moveLocked(offset int64, commit bool) (cancelPull context.Ca
 	h.poll.position = offset
 	h.poll.failure = nil
 	if commit {
-		h.poll.due = offset
+		h.poll.finish()
+	} else {
+		h.poll.unfinished = true
 	}
 	h.seeks++
 	return h.cancelPull

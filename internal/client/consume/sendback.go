@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"strconv"
 	"sync/atomic"
@@ -254,7 +253,9 @@ func (re *redelivery) sendBackRequest(t taken, v verdict, reason string) *protoc
 		Topic:      string(topic),
 		LastError:  reason,
 	}
-	if t.attempts > 0 {
+	if v.unhandled {
+		req.Attempts = -1
+	} else if t.attempts > 0 {
 		req.Attempts = int(rec.ReconsumeTimes()+t.attempts) + 1
 	}
 	if len(id) == 0 {
@@ -381,28 +382,12 @@ func stored(err error) bool {
 	return errors.Is(err, protocol.ErrFlushDiskTimeout) || errors.Is(err, protocol.ErrFlushSlaveTimeout) || errors.Is(err, protocol.ErrSlaveNotAvailable)
 }
 
-// passOn stores a retry again for the other members, without using up an attempt. RocketMQ counts
-// each send-back as one, so it sends a copy. A full broker has further room only for a send-back.
-func (re *redelivery) passOn(ctx context.Context, q message.Queue, t taken) error {
-	unlimited := new(int32(math.MaxInt32))
-	req := fallback(re.cfg, t.data, -1, verdict{level: foreignLevel})
-	req.MaxReconsumeTimes = unlimited
-	err := re.sendToRetry(ctx, "", nil, req)
-	if !lacksSpace(err) || client.IsBatchItem(t.data) {
-		return err
-	}
-	back := re.sendBackRequest(t, verdict{level: foreignLevel}, "")
-	back.Attempts = -1
-	back.MaxReconsumeTimes = unlimited
-	return re.brokers.callMaster(ctx, q.BrokerName, sendBackTimeout, sendOnly(back))
-}
-
 // setAside turns an undecodable message into a dead letter, if q keeps any, and reports it. After
 // an error the message must stay unfinished.
 func (re *redelivery) setAside(ctx context.Context, q message.Queue, t taken, cause error) error {
 	dead := re.cfg.keepsDeadLetters(q)
 	if dead {
-		if err := re.sendBack(ctx, q, t, verdict{dead: true}, cause); err != nil {
+		if err := re.sendBack(ctx, q, t, verdict{dead: true, unhandled: true}, cause); err != nil {
 			return unreadableError(q, t.offset, fmt.Errorf("%w; storing it as a dead letter failed: %w", cause, err))
 		}
 	}

@@ -116,6 +116,8 @@ type verdict struct {
 	level int       // requested for the others; 0 derives it from their attempts
 	dead  bool      // the others become dead letters
 	due   time.Time // of their retry; zero leaves it to level
+
+	unhandled bool // no handler got the messages, so a group without retry queues must not drop them
 }
 
 // wait returns the time until the retry that the handler has requested, or 0 without such a request.

@@ -302,7 +302,7 @@ func (w *worker) sendBackUndecodable(bad []undecodable) {
 	wp.table.mu.Lock()
 	for _, u := range bad {
 		if w.h.pq.startReturn(u.taken) {
-			wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: u.taken, verdict: verdict{dead: true}, undecodable: u.err})
+			wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: u.taken, verdict: verdict{dead: true, unhandled: true}, undecodable: u.err})
 		}
 	}
 	senders := wp.redelivery.addSendersLocked(broker)
