@@ -20,7 +20,7 @@ type GroupConfig struct {
 	Name              string
 	ConsumeDisabled   bool // pulls of the group are refused (consumeEnable = false)
 	BroadcastDisabled bool // pulls of a broadcasting group are refused (consumeBroadcastEnable = false)
-	RetryQueues       int  // queues of its %RETRY% topic on each broker [1]; -1 = none: failed messages are dropped (retryQueueNums)
+	RetryQueues       int  // queues of its %RETRY% topic on each broker [1]; -1 = none: failed messages and expired pops are dropped (retryQueueNums)
 	MaxReconsume      int  // attempts after the first, before a message becomes a dead letter [16]; NoRetries = none (retryMaxTimes)
 
 	// FIFO makes gRPC consumers receive each queue in order (consumeMessageOrderly). Other

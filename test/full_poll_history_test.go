@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -22,14 +23,18 @@ func TestPolledRetryHistories(t *testing.T) {
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 100)), func(t *testing.T, rec *testenv.Run) {
 		h := newPollHistory(t, rec)
 		h.storeRetries()
-		h.startPolling()
+		require.NoError(t, h.c.SlowDisk("broker-a", 0, h.mix.Latency))
+		h.stopPolling = h.startPolling()
 		for range h.rng.IntN(5) {
-			pick(h.rng, []func(){h.restartConsumer, h.killBroker, h.toggleRetryQueues, h.toggleReadOnly, h.sendOwn})()
+			pick(h.rng, []func(){h.restartConsumer, h.toggleMember, h.toggleMember, h.killBroker, h.toggleRetryQueues, h.toggleReadOnly, h.sendOwn})()
 			time.Sleep(pick(h.rng, []time.Duration{0, 7 * time.Second, time.Minute}))
 		}
 		h.await("T")
 		time.Sleep(2 * time.Minute) // further rounds of the retries of U
 		h.stopPolling()
+		if h.stopSecond != nil {
+			h.toggleMember()
+		}
 		h.drain()
 	})
 }
@@ -47,6 +52,8 @@ type pollMix struct {
 	Pollers   int
 	Commit    commitStyle
 	Work      time.Duration // for a batch
+	Deadline  time.Duration // of a Poll
+	Latency   time.Duration // of a disk operation
 	Full      bool
 	BodyBytes int
 }
@@ -60,6 +67,7 @@ type pollHistory struct {
 	p   *pocketmq.Producer
 
 	stopPolling   func()
+	stopSecond    func() // nil without a second member
 	retryQueues   int
 	isReadOnly    bool
 	interruptions int // each may double the retries
@@ -77,6 +85,8 @@ func newPollHistory(t *testing.T, rec *testenv.Run) *pollHistory {
 		Pollers:   1 + h.rng.IntN(4),
 		Commit:    pick(h.rng, []commitStyle{commitByPolling, commitEachBatch, commitRarely}),
 		Work:      pick(h.rng, []time.Duration{0, 200 * time.Millisecond, 15 * time.Second}),
+		Deadline:  pick(h.rng, []time.Duration{time.Hour, time.Hour, 500 * time.Millisecond}),
+		Latency:   pick(h.rng, []time.Duration{0, 200 * time.Millisecond}),
 		Full:      h.rng.IntN(2) == 0,
 		BodyBytes: pick(h.rng, []int{20 << 10, 60 << 10}),
 	}
@@ -150,7 +160,7 @@ func (h *pollHistory) storeRetries() {
 	time.Sleep(time.Minute)
 }
 
-func (h *pollHistory) startPolling() {
+func (h *pollHistory) startPolling() (stop func()) {
 	co, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{
 		Group: "G", Subscriptions: all("T"), ManualCommit: h.mix.Commit != commitByPolling,
 	})
@@ -172,18 +182,24 @@ func (h *pollHistory) startPolling() {
 			}
 		})
 	}
-	h.stopPolling = sync.OnceFunc(func() {
+	stop = sync.OnceFunc(func() {
 		cancel()
 		running.Wait()
 		_ = co.Commit(context.Background()) // a failure only causes duplicates
 		_ = co.Close()
 	})
-	h.t.Cleanup(h.stopPolling)
+	h.t.Cleanup(stop)
+	return stop
 }
 
 func (h *pollHistory) poll(ctx context.Context, co *pocketmq.PullConsumer) {
 	for {
-		messages, err := co.Poll(ctx)
+		limited, cancel := context.WithTimeout(ctx, h.mix.Deadline)
+		messages, err := co.Poll(limited)
+		cancel()
+		if errors.Is(err, context.DeadlineExceeded) {
+			continue
+		}
 		if err != nil {
 			assert.ErrorIs(h.t, err, context.Canceled)
 			return
@@ -199,7 +215,18 @@ func (h *pollHistory) poll(ctx context.Context, co *pocketmq.PullConsumer) {
 func (h *pollHistory) restartConsumer() {
 	h.rec.Op("restart the consumer")
 	h.stopPolling()
-	h.startPolling()
+	h.stopPolling = h.startPolling()
+}
+
+func (h *pollHistory) toggleMember() {
+	h.rec.Op("second member: %v", h.stopSecond == nil)
+	h.interruptions++
+	if h.stopSecond == nil {
+		h.stopSecond = h.startPolling()
+		return
+	}
+	h.stopSecond()
+	h.stopSecond = nil
 }
 
 func (h *pollHistory) killBroker() {
@@ -234,6 +261,7 @@ func (h *pollHistory) drain() {
 	if h.isReadOnly {
 		h.toggleReadOnly()
 	}
+	require.NoError(h.t, h.c.SlowDisk("broker-a", 0, 0))
 	sent := h.unfinished("U")
 	consumer(h.t, h.c, pocketmq.ConsumerConfig{
 		Group: "G", Subscriptions: all("T", "U"),

@@ -4,12 +4,14 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 func TestPollWaitsForTheRoomToPassOnTheRetriesOfOtherTopics(t *testing.T) {
@@ -155,5 +157,94 @@ func TestAGroupWithoutRetryQueuesKeepsAnUndecodableMessage(t *testing.T) {
 		jobs, err := c.Admin().JobCounts(t.Context(), "G")
 		require.NoError(t, err)
 		require.Equal(t, pocketmq.JobCounts{Dead: 1}, jobs)
+	})
+}
+
+// foreignRetries is the number of due retries of U that clusterWithRetries leaves to the group G.
+const foreignRetries = 10
+
+func clusterWithRetries(t *testing.T) *pocketmq.Cluster {
+	c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "U": 1}})
+	failing := consumer(t, c, pocketmq.ConsumerConfig{
+		Group: "G", Subscriptions: all("T", "U"),
+		Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Minute) },
+	})
+	p := producer(t, c, pocketmq.ProducerConfig{})
+	for range foreignRetries {
+		require.NoError(t, second(p.Send(t.Context(), text("U", "failing"))))
+	}
+	time.Sleep(time.Second)
+	require.NoError(t, failing.Shutdown(t.Context()))
+	time.Sleep(2 * time.Minute)
+	return c
+}
+
+// requireEachRetryOnce checks that G has neither lost nor duplicated a retry of clusterWithRetries.
+func requireEachRetryOnce(t *testing.T, c *pocketmq.Cluster) {
+	jobs, err := c.Admin().JobCounts(t.Context(), "G")
+	require.NoError(t, err)
+	require.EqualValues(t, foreignRetries, jobs.Waiting+jobs.Running+jobs.Retrying+jobs.Dead, "%+v", jobs)
+}
+
+func TestAReassignedQueueCommitsNoRetryThatWasNotPassedOn(t *testing.T) {
+	eachInBubble(t, map[string]bool{"ManualCommit": true, "automatic commit": false}, func(t *testing.T, manual bool) {
+		ctx := t.Context()
+		c := clusterWithRetries(t)
+		member := func(name string) *pocketmq.PullConsumer {
+			co, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "G", InstanceName: name, Subscriptions: all("T"), ManualCommit: manual})
+			require.NoError(t, err)
+			return co
+		}
+		former := member("b")
+		refusal := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: time.Second, Err: errTrial})
+		c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Err: errTrial})
+
+		// A slow commit delays the last one until the retry has been refused.
+		slow := c.Inject(pocketmq.Fault{Code: protocol.CodeUpdateConsumerOffset, Topic: "%RETRY%G", Times: 1, Delay: 2 * time.Second})
+		require.NoError(t, former.Seek(ctx, queue("%RETRY%G", "broker-a", 0), 0))
+		var calls sync.WaitGroup
+		calls.Go(func() { _ = former.Commit(ctx) })
+		require.NoError(t, slow.Wait(ctx, 1))
+		calls.Go(func() { _, _ = former.Poll(ctx) })
+		require.NoError(t, refusal.Wait(ctx, 1))
+
+		member("a")
+		time.Sleep(3 * time.Second)
+		require.NoError(t, former.Close())
+		calls.Wait()
+		requireEachRetryOnce(t, c)
+	})
+}
+
+func TestTheDeadlineOfPollDuplicatesNoRetry(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := clusterWithRetries(t)
+		require.NoError(t, c.SlowDisk("broker-a", 0, 40*time.Millisecond))
+		polled, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "G", Subscriptions: all("T")})
+		require.NoError(t, err)
+		const deadline = 50 * time.Millisecond
+		for range 2 * time.Minute / deadline {
+			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), deadline)
+			require.ErrorIs(t, second(polled.Poll(ctx)), context.DeadlineExceeded)
+			cancel()
+			require.Equal(t, deadline, time.Since(began))
+		}
+		require.NoError(t, polled.Shutdown(t.Context()))
+		requireEachRetryOnce(t, c)
+	})
+}
+
+func TestAGroupWithoutRetryQueuesKeepsTheStoredRetriesThatExpire(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := clusterWithRetries(t)
+		require.NoError(t, c.Admin().UpdateGroup(t.Context(), "G", pocketmq.GroupUpdate{RetryQueues: new(-1)}))
+		c.Inject(pocketmq.Fault{Code: protocol.CodeChangeInvisibleTime, Err: errTrial})
+		receiver, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: all("T")})
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		require.ErrorIs(t, second(receiver.Receive(ctx, 8, 0)), context.DeadlineExceeded)
+		requireEachRetryOnce(t, c)
 	})
 }

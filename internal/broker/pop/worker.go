@@ -127,7 +127,7 @@ func (w *worker) deadLetter(k Key) error {
 	committed, _ := w.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
 	group, configured := w.Log.Meta.Groups.Get(k.Group)
 	_, hasTopic := w.Log.Meta.Topics.Get(k.Topic)
-	dropsFailed := configured && group.RetryQueues <= 0
+	dropsFailed := configured && group.RetryQueues <= 0 && !message.IsRetryTopic(k.Topic) // a stored retry may have expired without a handler
 	var unstored error
 	for bytes := 0; len(due) > 0 && bytes < scan.MaxBytes; due = due[1:] {
 		e := due[0]

@@ -30,13 +30,14 @@ type polling struct {
 	taken             int64 // after the last claimed or skipped message, or the offset of a seek; -1 if neither
 	position          int64 // taken, without the messages of Poll calls that have not returned
 	due               int64 // the offset to commit; -1 if none
-	decoding          int   // Poll calls that have claimed messages and not returned
+	decoding          int   // Poll calls that have claimed messages and not returned, and their send-backs
+	moves             int   // seeks and resets
 	sought, announced bool  // the caller has used Seek; a commit has told the broker since
 	unfinished        bool  // position is due only after Commit or, without ManualCommit, the next Poll
 	failure           error // see queueTable.failPoll
 
 	pause     time.Duration // before the next pull; see unclaim
-	hasPaused bool          // see pauseAt
+	hasPaused bool          // see warnOfPause
 	passedAt  time.Time     // when it passed on the first retry that is not due; zero if there is none
 }
 
@@ -49,9 +50,11 @@ func newPolling(on bool, committed int64) polling {
 // broker must stop skipping finished messages.
 func (p *polling) announces() bool { return p.sought && !p.announced && p.due >= 0 }
 
-// finish makes the position due.
+// finish makes the position due, if there is one.
 func (p *polling) finish() {
-	p.due = p.position
+	if p.position >= 0 {
+		p.due = p.position
+	}
 	p.unfinished = false
 	p.passedAt = time.Time{}
 }
@@ -208,9 +211,8 @@ func (po *poller) claimLocked(most int) (*heldQueue, []taken, error) {
 	}
 }
 
-// handOver decodes claimed messages and records them as returned. If an undecodable message cannot
-// be set aside, it returns the messages before it with an error, and the queue resumes at that
-// message.
+// handOver decodes claimed messages and records them as returned. If a message cannot be sent back,
+// it returns the messages before it, and the queue resumes at that message.
 func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs []*message.Ext, err error) {
 	defer po.tasks.done()
 	if h.queue.Topic != po.cfg.retryTopic {
@@ -222,8 +224,8 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 			msgs = append(msgs, m)
 			continue
 		}
-		var stored bool
-		if stored, err = po.sendBack(ctx, h, t, cause); !stored {
+		if result := po.sendBack(ctx, h, t, cause); !result.stored {
+			err = result.err
 			break
 		}
 	}
@@ -234,10 +236,7 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 		repaid = t.loan.repay(repaid)
 	}
 	po.stats.counters.Consumed += int64(len(msgs))
-	h.poll.decoding--
-	if h.poll.decoding == 0 {
-		po.advanceLocked(h, len(msgs))
-	}
+	po.endDecodingLocked(h, len(msgs))
 	po.table.mu.Unlock()
 	for _, release := range repaid {
 		release()
@@ -245,74 +244,31 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 	return msgs, err
 }
 
-// advanceLocked moves the position of a queue after its last handOver, which returns some messages.
-func (po *poller) advanceLocked(h *heldQueue, returned int) {
+// endDecodingLocked undoes an increment of polling.decoding. The last one moves the position. That of a
+// dropped queue stays, because its last commit may still follow and unclaim no longer moves it back.
+func (po *poller) endDecodingLocked(h *heldQueue, returned int) {
 	p := &h.poll
-	p.position = p.taken
+	p.decoding--
+	if h.pq.gone {
+		return
+	}
 	isRetryQueue := h.queue.Topic == po.cfg.retryTopic
-	switch {
-	case p.unfinished:
-	case isRetryQueue && returned == 0:
-		p.finish() // they were passed on, and a repeat would copy them again
-	default:
+	if !p.unfinished && (returned > 0 || !isRetryQueue) {
 		p.unfinished = true
 		if !po.cfg.ManualCommit {
 			po.returned = append(po.returned, h)
 		}
 	}
+	if p.decoding > 0 {
+		return
+	}
+	p.position = p.taken
+	if !p.unfinished {
+		p.finish() // they were passed on, and a repeat would copy them again
+	}
 	if isRetryQueue && (h.pq.ready() > 0 || p.failure != nil) {
 		po.table.listLocked(h)
 	}
-}
-
-// sendBack sets an undecodable message aside, or else passes on a retry. If that is not stored, the queue resumes at
-// the message. The error is for the caller of Poll, which gets none for a lack of space or a retry that only has to wait.
-func (po *poller) sendBack(ctx context.Context, h *heldQueue, t taken, undecodable error) (stored bool, err error) {
-	ctx, cancel := po.tasks.within(ctx)
-	defer cancel()
-	if undecodable != nil {
-		err = po.redelivery.setAside(ctx, h.queue, t, undecodable)
-	} else {
-		err = po.passOn(ctx, h, t)
-	}
-	switch {
-	case err == nil:
-		return true, nil
-	case lacksSpace(err), undecodable == nil && ctx.Err() == nil:
-		po.pauseAt(h, t.offset, err)
-		return false, nil
-	}
-	po.unclaim(h, t.offset, 0)
-	return false, err
-}
-
-// unclaim moves a queue back to offset, whose message a Poll has failed to send back. Its next pull waits for pause.
-func (po *poller) unclaim(h *heldQueue, offset int64, pause time.Duration) {
-	po.table.mu.Lock()
-	if h.pq.gone || h.poll.taken <= offset { // dropped or moved back meanwhile
-		po.table.mu.Unlock()
-		return
-	}
-	h.poll.pause = pause
-	po.table.cachedBytes -= h.pq.jump(offset)
-	h.poll.taken = offset
-	h.seeks++
-	cancelPull, wake := h.cancelPull, po.flow.roomLocked(nil, h)
-	po.table.mu.Unlock()
-	cancelPull()
-	signalRoom(wake)
-}
-
-// pauseAt is unclaim for a failure that Poll does not report. It logs the first one of a queue.
-func (po *poller) pauseAt(h *heldQueue, offset int64, failure error) {
-	po.table.mu.Lock()
-	isFirst := !h.poll.hasPaused
-	h.poll.hasPaused = true
-	po.table.mu.Unlock()
-	if isFirst {
-		po.log.Warn("Poll pauses a queue, and continues with the others", "queue", h.queue, "offset", offset, "error", failure)
-	}
-	po.unclaim(h, offset, spaceProbe)
 }
 
 // ErrNotHeld is returned for a queue that the consumer does not hold.
@@ -346,9 +302,7 @@ func (c *Consumer) Commit(ctx context.Context) error {
 	var queues []*heldQueue
 	r.table.mu.Lock()
 	for _, h := range r.table.held {
-		if h.poll.position >= 0 {
-			h.poll.finish()
-		}
+		h.poll.finish()
 		if h.poll.due != h.committed || h.poll.announces() {
 			queues = append(queues, h)
 		}

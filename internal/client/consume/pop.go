@@ -213,9 +213,8 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 	if len(sorted.later) > 0 {
 		pp.handBack(ctx, h, sorted.later)
 	}
-	for _, p := range sorted.foreign { // after a failure it returns when its invisible time ends
-		delay := pp.retryDelay(h, verdict{level: foreignLevel}, 0)
-		_, _ = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p), Invisible: delay, Suspend: true})
+	for _, p := range sorted.foreign {
+		pp.storeOutcome(ctx, h, pp.passOnOutcome(h, p))
 	}
 	if _, err := pp.acknowledge(ctx, sorted.finished, ackAtOnce); err != nil {
 		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)

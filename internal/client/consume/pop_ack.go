@@ -375,6 +375,15 @@ func (pp *popper) delayOutcome(h *heldQueue, p Popped, v verdict, q protocol.Cha
 	})
 }
 
+// passOnOutcome leaves a retry to the other members, without using up an attempt.
+func (pp *popper) passOnOutcome(h *heldQueue, p Popped) *poppedOutcome {
+	delay := pp.retryDelay(h, verdict{level: foreignLevel}, 0)
+	return pp.newOutcome(h, pp.ackOf(p), outcomeChange, func(ctx context.Context, ack protocol.Ack) error {
+		_, err := pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: ack, Invisible: delay, Suspend: true})
+		return err
+	})
+}
+
 // copyOutcome stores a failed message as a dead letter or a retry, and then acknowledges it.
 func (pp *popper) copyOutcome(h *heldQueue, p Popped, v verdict, cause error) *poppedOutcome {
 	copied := false

@@ -192,6 +192,7 @@ func (h *heldQueue) moveLocked(offset int64, commit bool) (cancelPull context.Ca
 	h.poll.taken = offset
 	h.poll.position = offset
 	h.poll.failure = nil
+	h.poll.moves++
 	if commit {
 		h.poll.finish()
 	} else {
