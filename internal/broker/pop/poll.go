@@ -195,6 +195,12 @@ func (s *Service) check(r *request) (err error) {
 	return s.Log.Err()
 }
 
+// starts reports whether a request gives its group the first offsets. A notification does so only in the
+// parent of a bound group, whose offsets there let producers send messages without a lite topic.
+func (r *request) starts() bool {
+	return !r.notification || !r.isLite() && lite.GroupOf(r.group.Attributes).Parent == r.Topic
+}
+
 // poll calls read, within BeginWrite, whenever the request may find a message, until it has
 // found one or the timeout has passed.
 func (s *Service) poll(ctx context.Context, r *request, timeout time.Duration, read func() (found bool, _ error)) error {
@@ -208,7 +214,7 @@ func (s *Service) poll(ctx context.Context, r *request, timeout time.Duration, r
 				return err
 			}
 			err = s.expireOrphans(ctx)
-			if err == nil && !r.notification {
+			if err == nil && r.starts() {
 				err = s.start(ctx, r)
 			}
 			visibleAt = s.visibleAt(r, time.Now().UnixMilli())

@@ -131,9 +131,10 @@ func (t *Tracker) AwaitsProgress() bool {
 	return t.Replica.AwaitsTables(metadata.GroupTable|metadata.OffsetTable) != nil
 }
 
-// FromStart reports whether a group without an offset starts at a queue's oldest message.
+// FromStart reports whether a group without an offset starts at a queue's oldest message. A bound
+// group does: its start in the parent was that of the lite topics.
 func (t *Tracker) FromStart(group, topic string) bool {
-	return t.ChoosesStart(group, topic) && t.recorded(group, topic, t.Sources()).Of(topic).FromStart
+	return t.ChoosesStart(group, topic) && (t.IsBound(group, topic) || t.recorded(group, topic, t.Sources()).Of(topic).FromStart)
 }
 
 // StartOffset returns where a group without an offset must start in a queue, so that it skips no
