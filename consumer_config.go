@@ -163,12 +163,12 @@ type ConsumerConfig struct {
 	// and PullBatchSize count lite topics, each with up to BatchSize messages.
 	LiteTopics bool
 
-	// From is where a group starts on a topic in which it has no committed offset
-	// [FromLastOffset]. It applies to the queues in the route during that Start or
-	// Subscribe. Queues added later are read from their oldest message, even if the group
-	// was stopped then. In a Durable cluster the default is the oldest message. A subscription that
-	// is declared or older than its topic starts there whatever From says (consumeFromWhere;
-	// consumeTimestamp is 30 min before the start).
+	// From is where a group starts on a topic in which it has no committed offset, and which it
+	// has not read at a Durable broker [FromLastOffset]. It applies to the queues in the route
+	// during that Start or Subscribe. Queues added later are read from their oldest message, even
+	// if the group was stopped then. In a Durable cluster the default is the oldest message. A
+	// subscription that is declared or older than its topic starts there whatever From says
+	// (consumeFromWhere; consumeTimestamp is 30 min before the start).
 	From ConsumeFrom
 
 	// Strategy assigns each topic's queues to the members of the group: rebalance.Averagely

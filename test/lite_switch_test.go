@@ -13,6 +13,7 @@ import (
 func clusterWithBoundGroup(t *testing.T) (*pocketmq.Cluster, *pocketmq.Producer) {
 	c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 2}})
 	co := consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true, Handler: new(inbox).handler("lite")})
+	time.Sleep(time.Second)
 	require.NoError(t, co.Shutdown(t.Context()))
 	return c, producer(t, c, pocketmq.ProducerConfig{})
 }
@@ -45,5 +46,14 @@ func TestSendsNeedNoLiteTopicOnceLiteTopicsIsTurnedOff(t *testing.T) {
 		require.NoError(t, second(p.Send(t.Context(), text("T", "unnamed"))))
 		time.Sleep(time.Second)
 		require.Equal(t, []string{"unnamed"}, got.bodies())
+	})
+}
+
+func TestFromSkipsNoBacklogAfterTheBindingIsRemoved(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, p := clusterWithBoundGroup(t)
+		require.NoError(t, second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "a", Body: []byte("backlog")})))
+		require.NoError(t, c.Admin().UpdateGroup(t.Context(), "G", pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{}}))
+		requireBacklogDespiteFromEnd(t, c)
 	})
 }

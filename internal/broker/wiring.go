@@ -229,12 +229,13 @@ func (b *Broker) wireConsuming(log *logstate.Log, deleted pop.Deleted, scanner *
 	}
 	b.pop = pop.New(b.mux, pop.Config{
 		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, Outcome: b.send.Outcome, AwaitResume: b.gate.Hold,
-		Use: b.progress.Read, StartOffset: b.progress.StartOffset, Chaos: b.chaos, Lite: b.progress.Lite, IsMember: b.members.IsMember,
+		Use: b.progress.Read, StartOffset: b.progress.StartOffset, RecordStart: b.progress.RecordStart,
+		Chaos: b.chaos, Lite: b.progress.Lite, IsMember: b.members.IsMember,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
-		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read, Renew: b.progress.Peek, Chaos: b.chaos,
+		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Pull, Renew: b.progress.Peek, Chaos: b.chaos,
 	})
 	b.progress.Pulled, b.retention.Tracker = b.pull.Offset, b.progress
 	b.lite = litetopics.New(b.mux, litetopics.Config{

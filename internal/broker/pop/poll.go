@@ -217,6 +217,7 @@ func (s *Service) poll(ctx context.Context, r *request, timeout time.Duration, r
 			if err == nil && r.starts() {
 				err = s.start(ctx, r)
 			}
+			s.RecordStart(r.Group, r.Topic)
 			visibleAt = s.visibleAt(r, time.Now().UnixMilli())
 			return err
 		}); err != nil {

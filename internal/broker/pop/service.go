@@ -30,7 +30,8 @@ type Config struct {
 	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates. It counts one more failure.
 	DeadLetter func(group string, v message.View) (message.Record, error)
 	// Outcome calls write with the purposes that a copy of a message may have; see send.Handlers.Outcome.
-	Outcome func(group string, position int64, rec message.Record, write func(store.Purpose, message.Record) error) error
+	Outcome     func(group string, position int64, rec message.Record, write func(store.Purpose, message.Record) error) error
+	RecordStart func(group, topic string) // see progress.Tracker
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
 	Use         func(ctx context.Context, group, topic string) error
 	StartOffset func(group, topic string, queue int, fromLast bool) (offset int64, ok bool)

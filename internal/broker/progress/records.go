@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -169,6 +170,28 @@ func (t *Tracker) Read(ctx context.Context, group, topic string) error {
 		return nil
 	}
 	return t.useSoon(ctx, group, topic)
+}
+
+// RecordStart follows a pull, pop or notification at a durable master. A group that sends one without an offset
+// has started at the oldest message, so the start position of a later consumer must not skip its backlog.
+// A periodic save follows. Light queues are exempt, because each change copies all records of the group.
+func (t *Tracker) RecordStart(group, topic string) {
+	if !t.Meta.Durable() || message.IsLightQueue(topic) {
+		return
+	}
+	r := t.Records(group).Of(topic)
+	if r.FromStart || !groups.Keeps(r) || t.Meta.HasOffsets(group, topic) || !t.Replica.Role().Master {
+		return
+	}
+	r.FromStart = true
+	_, _ = t.put(group, r) // only a new subscription is refused
+}
+
+// Pull is Read and RecordStart.
+func (t *Tracker) Pull(ctx context.Context, group, topic string) error {
+	err := t.Read(ctx, group, topic)
+	t.RecordStart(group, topic)
+	return err
 }
 
 // Peek is Read for a pull with Peek. It begins no subscription.
