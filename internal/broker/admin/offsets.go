@@ -57,13 +57,17 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		targets[id] = offset
 	}
 	backwardOnly := q.BackwardOnly && q.Offset == nil && !h.Env.Policy.AlwaysForceReset // Java never sets isForce with an offset
+	move := h.Meta.ResetOffset
 	if h.Members.Broadcasts(q.Group) {
 		if backwardOnly {
 			return nil, protocol.Errorf(protocol.RequestCodeNotSupported,
 				"reset of broadcasting group %s: only its members know their offsets; set isForce=true", q.Group)
 		}
 		h.resetMembers(q, targets)
-		return &protocol.ResetOffsetResponse{Offsets: targets}, nil
+		if h.Progress.Subscriptions(h.Progress.Scope(q.Group)).Of(q.Topic).State == "" {
+			return &protocol.ResetOffsetResponse{Offsets: targets}, nil
+		}
+		move = h.Meta.Offsets.Set // for a subscription that was declared, or is from before the group broadcast
 	}
 	moves := make(map[int]int64, len(targets))
 	for id, offset := range targets {
@@ -84,7 +88,7 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		return moved && group == q.Group && topic == q.Topic
 	}, func() {
 		for id, offset := range moves {
-			h.Meta.ResetOffset(q.Group, q.Topic, id, offset)
+			move(q.Group, q.Topic, id, offset)
 		}
 	}); err != nil {
 		return nil, err

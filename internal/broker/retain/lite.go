@@ -48,10 +48,11 @@ func (p *Policy) coversLite(group, parent string) bool {
 	return p.Meta.Groups.Lite(group).Parent != "" || !p.Meta.HasOffsets(group, parent)
 }
 
-// liteProgress returns a function for a group's progress in a lite topic of a parent.
+// liteProgress returns a function for a group's progress in a lite topic of a parent. It includes
+// what the group has finished in the parent's own queues, also if it is now bound to another parent.
 func (p *Policy) liteProgress(group, parent string) func(queue string) protocol.ConsumeStats {
 	own := func(queue string) protocol.ConsumeStats { return p.Queue(progress.Scope{Group: group}, queue, 0) }
-	if !p.IsBound(group, parent) || p.ReadsLite(group, parent) {
+	if !p.Meta.HasOffsets(group, parent) || p.ReadsLite(group, parent) {
 		return own
 	}
 	since := p.unfinishedSince(group, parent)

@@ -237,8 +237,19 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
 	case b.Topic == message.DLQTopic(b.Group):
 		what = "dead letters of consumer group " + b.Group
 		remedy = deadLetterRemedy
+	case !message.HoldsCopies(b.Topic) && p.Scope(b.Group).Broadcasting:
+		what += ", which broadcasts"
+		remedy = p.broadcastRemedy(b)
 	}
 	return holder{p.keeps(b.Messages) + " " + what, remedy, bytes}
+}
+
+// broadcastRemedy returns what frees the backlog of a broadcasting group. Its members never commit for a subscription.
+func (p *Policy) broadcastRemedy(b Backlog) string {
+	if p.Subscriptions(p.Scope(b.Group)).Of(b.Topic).State == "" {
+		return "let its members consume, or stop them"
+	}
+	return "end its subscription (Admin.DeleteSubscription) and do not declare it"
 }
 
 // pendingHolders returns the scheduled messages, waiting retries and open transactions, by topic.

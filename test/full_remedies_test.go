@@ -1,0 +1,97 @@
+package pocketmq_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// remedyRig is a small durable broker with the subscriptions of a config.
+type remedyRig struct {
+	t *testing.T
+	c *pocketmq.Cluster
+	p *pocketmq.Producer
+
+	liteTopic string // of its sends to T
+}
+
+func newRemedyRig(t *testing.T, subscriptions map[string][]string) *remedyRig {
+	c := run(t, pocketmq.ClusterConfig{
+		Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, Topics: map[string]int{"T": 2, "U": 1}, Subscriptions: subscriptions,
+	})
+	return &remedyRig{t: t, c: c, p: producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})}
+}
+
+func (r *remedyRig) send() error {
+	return second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: r.liteTopic, Body: make([]byte, 32<<10)}))
+}
+
+// fill returns a refusal that has lasted a minute.
+func (r *remedyRig) fill() error {
+	for {
+		for r.send() == nil {
+		}
+		time.Sleep(time.Minute)
+		if err := r.send(); err != nil {
+			require.ErrorIs(r.t, err, pocketmq.ErrDiskFull)
+			return err
+		}
+	}
+}
+
+func (r *remedyRig) requireRoom() {
+	time.Sleep(time.Minute)
+	for range 20 {
+		require.NoError(r.t, r.send())
+	}
+}
+
+func (r *remedyRig) start(cfg pocketmq.ConsumerConfig) *pocketmq.Consumer {
+	cfg.Subscriptions = all("T")
+	cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return nil }
+	return consumer(r.t, r.c, cfg)
+}
+
+func TestAGroupThatIsBoundToAnotherParentFreesItsBacklog(t *testing.T) {
+	eachInBubble(t, map[string]func(*remedyRig){
+		"skip":    func(r *remedyRig) { require.NoError(r.t, r.c.Admin().SkipBacklog(r.t.Context(), "G", "T")) },
+		"consume": func(r *remedyRig) { r.start(pocketmq.ConsumerConfig{Group: "G"}) },
+	}, func(t *testing.T, remedy func(*remedyRig)) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}})
+		r.liteTopic = "a"
+		require.NoError(t, r.c.Admin().UpdateGroup(t.Context(), "G", pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "U", Wildcard: true}}))
+		require.ErrorContains(t, r.fill(), "for consumer group G: consume or skip them")
+		remedy(r)
+		r.requireRoom()
+	})
+}
+
+func TestAFullBrokerNamesTheSubscriptionOfABroadcastingGroup(t *testing.T) {
+	eachInBubble(t, map[string]func(*pocketmq.Admin, context.Context, string, string) error{
+		"delete": (*pocketmq.Admin).DeleteSubscription,
+		"skip":   (*pocketmq.Admin).SkipBacklog,
+	}, func(t *testing.T, remedy func(*pocketmq.Admin, context.Context, string, string) error) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}, "B": {"T"}})
+		r.start(pocketmq.ConsumerConfig{Group: "G"})
+		r.start(pocketmq.ConsumerConfig{Group: "B", Model: pocketmq.Broadcasting})
+		require.ErrorContains(t, r.fill(), "Admin.DeleteSubscription")
+		require.NoError(t, remedy(r.c.Admin(), t.Context(), "B", "T"))
+		r.requireRoom()
+	})
+}
+
+func TestAFullBrokerNamesTheMembersOfABroadcastingGroup(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}})
+		r.start(pocketmq.ConsumerConfig{Group: "G"})
+		paused := r.start(pocketmq.ConsumerConfig{Group: "B", Model: pocketmq.Broadcasting})
+		paused.Pause()
+		require.ErrorContains(t, r.fill(), "stop them")
+		require.NoError(t, paused.Close())
+		r.requireRoom()
+	})
+}
