@@ -62,7 +62,8 @@ type PullConsumerConfig struct {
 
 	// ManualCommit leaves committing to Commit. Otherwise the messages returned before the
 	// latest Poll are committed every Timings.OffsetPersist, when a queue is reassigned,
-	// and on Close (the opposite of autoCommit).
+	// and on Close (the opposite of autoCommit). Messages that a filter skips need a Commit
+	// too, so call it regularly even if Poll returns none.
 	ManualCommit bool
 
 	// OffsetDir is where a Broadcasting consumer keeps its offsets, as

@@ -95,3 +95,28 @@ func TestAFullBrokerNamesTheMembersOfABroadcastingGroup(t *testing.T) {
 		r.requireRoom()
 	})
 }
+
+func TestRegularCommitsFreeWhatAFilterSkips(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}})
+		co, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{
+			Group: "G", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("rare")}, ManualCommit: true,
+		})
+		require.NoError(t, err)
+		for range 2 * smallLimit / (32 << 10) {
+			require.NoError(t, r.send())
+			time.Sleep(2 * time.Second)
+			require.NoError(t, co.Commit(t.Context()))
+		}
+	})
+}
+
+func TestABroadcastingGroupCanSkipItsFormerRetries(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := clusterWithRetries(t)
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("U"), Model: pocketmq.Broadcasting, Handler: new(inbox).handler("c")})
+		require.NoError(t, c.Admin().SkipBacklog(t.Context(), "G", "%RETRY%G"))
+		time.Sleep(time.Minute)
+		require.Empty(t, c.Master("broker-a").Status().Kept)
+	})
+}

@@ -225,7 +225,7 @@ func (b *Broker) wireConsuming(log *logstate.Log, deleted pop.Deleted, scanner *
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Events: cfg.Events,
 		Sources: b.currentSources, Paused: b.gate.Paused, Popped: b.popState.Progress, HasDurable: b.retention.StoresDurable,
-		Lite: subscribers.New(func(k subscribers.Key) { b.pop.WakeLite(k) }),
+		Lite: subscribers.New(func(k subscribers.Key) { b.pop.WakeLite(k) }), HasPending: b.hasPending,
 	}
 	b.pop = pop.New(b.mux, pop.Config{
 		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, Outcome: b.send.Outcome, AwaitResume: b.gate.Hold,

@@ -64,10 +64,11 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 				"reset of broadcasting group %s: only its members know their offsets; set isForce=true", q.Group)
 		}
 		h.resetMembers(q, targets)
-		if h.Progress.Subscriptions(h.Progress.Scope(q.Group)).Of(q.Topic).State == "" {
+		isSubscribed := h.Progress.Subscriptions(h.Progress.Scope(q.Group)).Of(q.Topic).State != ""
+		if !isSubscribed && q.Topic != message.RetryTopic(q.Group) {
 			return &protocol.ResetOffsetResponse{Offsets: targets}, nil
 		}
-		move = h.Meta.Offsets.Set // for a subscription that was declared, or is from before the group broadcast
+		move = h.Meta.Offsets.Set // the broker keeps messages by these offsets, which no member commits
 	}
 	moves := make(map[int]int64, len(targets))
 	for id, offset := range targets {

@@ -46,6 +46,7 @@ type maintenance struct {
 	now              time.Time
 	before, absences map[subscriptionKey]absence
 	freesSpace       bool
+	pending          *pendingTopics // nil until an expiry is due
 }
 
 func (m *maintenance) run() error {
@@ -131,7 +132,7 @@ func (m *maintenance) age(s Scope, r protocol.SubscriptionRecord) protocol.Subsc
 		a.since = m.now
 	} else if elapsed >= min(limit/4, maxExpiryStep) {
 		unused, state := time.Duration(r.UnusedMillis)*time.Millisecond+elapsed, r.State
-		if unused >= limit {
+		if unused >= limit && !m.awaitsPending(r.Topic, m.now.Add(limit-unused)) {
 			state = protocol.SubscriptionExpired
 			m.Env.Log.Warn("subscription expired, because its group has run without the topic: retention may delete its backlog, except durable messages",
 				"group", s.Group, "topic", r.Topic, "unused", unused, risk.Unprotected())

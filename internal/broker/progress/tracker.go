@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"context"
 	"iter"
 	"slices"
 	"time"
@@ -42,6 +43,8 @@ type Tracker struct {
 	Pulled func(group, topic string, queue int) int64
 	// HasDurable reports whether a queue stores a durable message that a new group must get.
 	HasDurable func(store.QueueID) bool
+	// HasPending reports whether an open transaction or a scheduled message matches.
+	HasPending func(ctx context.Context, matches func(message.View) bool) (bool, error)
 
 	assignments assignments
 	records     recordState
