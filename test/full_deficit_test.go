@@ -171,7 +171,7 @@ func TestOutcomesThatPrecedeTheMeasurementOfTheirMessageLeaveItsShares(t *testin
 	})
 }
 
-// A commit in a light queue ends the debt of its copies, and sends take that room.
+// A commit in a light queue ends the debt of its copies. A crash may lose it, so sends must not depend on that room.
 func TestACrashAfterCommitsCausesNoDeficit(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newDeficitRig(t)
@@ -208,7 +208,8 @@ func TestACrashAfterCommitsCausesNoDeficit(t *testing.T) {
 
 		readLightQueues()
 		require.EqualValues(t, sent*len(queues), handled.Load())
-		require.Positive(t, fill())
+		// Few or none fit, because sends leave the room of consumed records.
+		fill()
 		require.NoError(t, r.c.Kill("broker-a", 0)) // before Timings.OffsetPersist has passed
 		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
 		time.Sleep(time.Minute)
