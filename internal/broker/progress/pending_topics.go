@@ -43,5 +43,8 @@ func (t *Tracker) findPending() *pendingTopics {
 		}
 		return false // visit all
 	})
+	if p.err != nil && t.Env.Tasks.Context().Err() == nil {
+		t.Env.Log.Warn("no subscription expires until the scheduled messages and open transactions can be read", "err", p.err)
+	}
 	return p
 }
