@@ -168,7 +168,8 @@ func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerS
 		return rec, protocol.Errorf(protocol.SystemError, "look message by offset failed, %d: %v", q.Position, err)
 	}
 	rec = h.copyRecord(v)
-	if hasFailed(q) || q.DelayLevel < 0 {
+	countsAsAttempt := hasFailed(q) || q.DelayLevel < 0 // an undecodable message becomes a dead letter with its error
+	if countsAsAttempt {
 		rec.Properties = message.WithLastError(rec.Properties, q.LastError)
 	} else {
 		rec.ReconsumeTimes = v.ReconsumeTimes()

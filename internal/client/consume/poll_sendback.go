@@ -77,7 +77,8 @@ func (po *poller) storeOrResume(h *heldQueue, t taken, undecodable error, moves 
 		return sentBack{stored: true}
 	}
 	next := resumption{offset: t.offset, moves: moves}
-	if pauses := undecodable == nil || lacksSpace(err); pauses && ctx.Err() == nil {
+	onlyPauses := undecodable == nil || lacksSpace(err)
+	if onlyPauses && ctx.Err() == nil {
 		po.warnOfPause(h, t.offset, err)
 		next.pause = spaceProbe
 		err = nil
