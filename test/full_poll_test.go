@@ -133,7 +133,7 @@ func TestALateCommitDoesNotMultiplyTheRetriesOfOtherTopics(t *testing.T) {
 		}
 		require.Equal(t, 2, pollFor(10*time.Minute), "also the one behind the others")
 		require.EqualValues(t, 2+2*foreign, retries())
-		require.Equal(t, 1, strings.Count(log.String(), "call Commit"), log.String())
+		require.Equal(t, 1, strings.Count(log.String(), "call Poll, or Commit"), log.String())
 		require.NoError(t, polled.Commit(ctx))
 		pollFor(45 * time.Second)
 		require.EqualValues(t, 2+3*foreign, retries(), "they are passed on again")

@@ -16,7 +16,8 @@ type remedyRig struct {
 	c *pocketmq.Cluster
 	p *pocketmq.Producer
 
-	liteTopic string // of its sends to T
+	liteTopic   string // of its sends to T
+	lightQueues []string
 }
 
 func newRemedyRig(t *testing.T, subscriptions map[string][]string) *remedyRig {
@@ -27,7 +28,8 @@ func newRemedyRig(t *testing.T, subscriptions map[string][]string) *remedyRig {
 }
 
 func (r *remedyRig) send() error {
-	return second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: r.liteTopic, Body: make([]byte, 32<<10)}))
+	m := &pocketmq.Message{Topic: "T", LiteTopic: r.liteTopic, LightQueues: r.lightQueues, Body: make([]byte, 32<<10)}
+	return second(r.p.Send(r.t.Context(), m))
 }
 
 // fill returns a refusal that has lasted a minute.
@@ -118,5 +120,33 @@ func TestABroadcastingGroupCanSkipItsFormerRetries(t *testing.T) {
 		require.NoError(t, c.Admin().SkipBacklog(t.Context(), "G", "%RETRY%G"))
 		time.Sleep(time.Minute)
 		require.Empty(t, c.Master("broker-a").Status().Kept)
+	})
+}
+
+func TestAFullBrokerNamesMaxAgeForWhatOnlyBroadcastingGroupsRead(t *testing.T) {
+	eachInBubble(t, map[string]string{"topic": "T", "light queue": "%LMQ%a"}, func(t *testing.T, topic string) {
+		r := newRemedyRig(t, nil)
+		cfg := pocketmq.ConsumerConfig{Group: "B", Model: pocketmq.Broadcasting, Subscriptions: all(topic), Handler: new(inbox).handler("c")}
+		if topic != "T" {
+			cfg.LightParent = "T"
+			r.lightQueues = []string{topic}
+		}
+		consumer(t, r.c, cfg)
+		require.ErrorContains(t, r.fill(), "give "+topic+" a maximum age (TopicUpdate.MaxAge)")
+		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), topic, pocketmq.TopicUpdate{MaxAge: 10 * time.Second}))
+		r.requireRoom()
+	})
+}
+
+func TestARefusedResendNamesTheTopicOfTheMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		giveUp := func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(errTrial) }
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: giveUp})
+		require.NoError(t, r.send())
+		time.Sleep(time.Minute)
+		require.NoError(t, co.Close())
+		r.start(pocketmq.ConsumerConfig{Group: "G", Model: pocketmq.Broadcasting})
+		require.ErrorContains(t, second(r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)), "to topic T again")
 	})
 }

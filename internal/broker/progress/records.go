@@ -132,10 +132,9 @@ func (t *Tracker) AwaitsProgress() bool {
 	return t.Replica.AwaitsTables(metadata.GroupTable|metadata.OffsetTable) != nil
 }
 
-// FromStart reports whether a group without an offset starts at a queue's oldest message. A bound
-// group does: its start in the parent was that of the lite topics.
+// FromStart reports whether a group without an offset starts at a queue's oldest message.
 func (t *Tracker) FromStart(group, topic string) bool {
-	return t.ChoosesStart(group, topic) && (t.IsBound(group, topic) || t.recorded(group, topic, t.Sources()).Of(topic).FromStart)
+	return t.ChoosesStart(group, topic) && t.recorded(group, topic, t.Sources()).Of(topic).FromStart
 }
 
 // StartOffset returns where a group without an offset must start in a queue, so that it skips no
@@ -172,11 +171,11 @@ func (t *Tracker) Read(ctx context.Context, group, topic string) error {
 	return t.useSoon(ctx, group, topic)
 }
 
-// RecordStart follows a pull, pop or notification at a durable master. A group that sends one without an offset
+// RecordStart follows a pull, pop or notification with KeepUnconsumed. A group that sends one without an offset
 // has started at the oldest message, so the start position of a later consumer must not skip its backlog.
 // A periodic save follows. Light queues are exempt, because each change copies all records of the group.
 func (t *Tracker) RecordStart(group, topic string) {
-	if !t.Meta.Durable() || message.IsLightQueue(topic) {
+	if !t.Meta.KeepsUnconsumed() || message.IsLightQueue(topic) {
 		return
 	}
 	r := t.Records(group).Of(topic)

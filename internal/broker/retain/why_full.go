@@ -198,12 +198,24 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 	}
 	bytes := records + messages*entryBytes + int64(len(longest))*NameBytes + firstSubscriptions
 	what := fmt.Sprintf("%s messages in %d light queues, such as %s", p.keeps(messages), len(longest), name)
+	remedy := "consume them, or delete those light queues (Admin.DeleteTopic)"
 	if example.group == "" {
 		what += ", which has no subscription"
+		remedy = cmp.Or(p.maxAgeRemedy(example.queue.Topic), remedy)
 	} else {
 		what += " for consumer group " + example.group
 	}
-	return []holder{{what, "consume them, or delete those light queues (Admin.DeleteTopic)", bytes}}
+	return []holder{{what, remedy, bytes}}
+}
+
+// maxAgeRemedy returns what frees a topic without a subscription that a broadcasting group reads, or "" if none does.
+func (p *Policy) maxAgeRemedy(topic string) string {
+	for s := range p.ScopesIn(topic) {
+		if s.Broadcasting && slices.Contains(s.Topics, topic) {
+			return fmt.Sprintf("broadcasting group %s frees none, so give %s a maximum age (TopicUpdate.MaxAge)", s.Group, topic)
+		}
+	}
+	return ""
 }
 
 // keeps returns the start of the text for a backlog.
@@ -233,7 +245,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
 		remedy = "consume them"
 	case b.Group == "":
 		what = fmt.Sprintf("messages of topic %s, which has no subscription", b.Topic)
-		remedy = "consume them, or delete the topic (Admin.DeleteTopic)"
+		remedy = cmp.Or(p.maxAgeRemedy(b.Topic), "consume them, or delete the topic (Admin.DeleteTopic)")
 	case b.Topic == message.DLQTopic(b.Group):
 		what = "dead letters of consumer group " + b.Group
 		remedy = deadLetterRemedy

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,7 +150,8 @@ func (a *Admin) ResendDeadLetter(ctx context.Context, group string, m *message.E
 		return err
 	}
 	if err == nil && !slices.ContainsFunc(online.Subscriptions, func(s protocol.Subscription) bool { return s.Topic == message.RetryTopic(group) }) {
-		return fmt.Errorf("%w: no member of group %s reads its retry topic; send the message to topic %s again", protocol.ErrIllegalOperation, group, m.Topic)
+		topic := cmp.Or(m.Property(message.PropRetryTopic), m.Topic)
+		return fmt.Errorf("%w: no member of group %s reads its retry topic; send the message to topic %s again", protocol.ErrIllegalOperation, group, topic)
 	}
 	_, err = callMaster(ctx, a, masters[0], &protocol.ConsumerSendMsgBackRequest{
 		Group: group, Position: m.CommitLogOffset, MsgID: m.MsgID, DelayLevel: 1, MaxReconsumeTimes: new(int32(math.MaxInt32)), LastError: m.LastError(),

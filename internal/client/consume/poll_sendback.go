@@ -20,7 +20,7 @@ const foreignLevel = 4
 const maxUncommittedPassing = 10 * time.Second
 
 // errAwaitsCommit pauses a retry queue after maxUncommittedPassing.
-var errAwaitsCommit = errors.New("its retries of other topics wait until the messages that Poll has returned are finished: call Commit")
+var errAwaitsCommit = errors.New("its retries of other topics wait until the returned messages are finished: call Poll, or Commit with ManualCommit")
 
 // sentBack is the result of a send-back for Poll.
 type sentBack struct {

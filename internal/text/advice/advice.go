@@ -30,6 +30,7 @@ func ReplaceGoNames(text string) string {
 		{"TopicConfig.LiteExpiration", "pocketmq topic update --lite-expiration"},
 		{"Admin.Lag", "pocketmq group lag"},
 		{"Admin.MessageByUniqueKey", "pocketmq query id"},
+		{"TopicUpdate.MaxAge", "pocketmq topic update --max-age"},
 		{"TopicConfig.Perm", "pocketmq topic update --perm"},
 		{"TopicConfig.WriteQueues", "pocketmq topic update --write-queues"},
 		{"set TopicConfig.Compacted when you create a topic", "use pocketmq topic create --compacted"},
