@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,13 +19,21 @@ type remedyRig struct {
 
 	liteTopic   string // of its sends to T
 	lightQueues []string
+	losses      atomic.Int64 // reports of them
 }
 
 func newRemedyRig(t *testing.T, subscriptions map[string][]string) *remedyRig {
-	c := run(t, pocketmq.ClusterConfig{
+	r := &remedyRig{t: t}
+	r.c = run(t, pocketmq.ClusterConfig{
 		Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, Topics: map[string]int{"T": 2, "U": 1}, Subscriptions: subscriptions,
+		OnEvent: func(e pocketmq.Event) {
+			if _, isLoss := e.(pocketmq.UnconsumedDeleted); isLoss {
+				r.losses.Add(1)
+			}
+		},
 	})
-	return &remedyRig{t: t, c: c, p: producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})}
+	r.p = producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
+	return r
 }
 
 func (r *remedyRig) send() error {
@@ -148,5 +157,34 @@ func TestARefusedResendNamesTheTopicOfTheMessage(t *testing.T) {
 		require.NoError(t, co.Close())
 		r.start(pocketmq.ConsumerConfig{Group: "G", Model: pocketmq.Broadcasting})
 		require.ErrorContains(t, second(r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)), "to topic T again")
+	})
+}
+
+func TestAFullBrokerNamesFirstTheDeadLettersThatHoldUpConsumers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}, "H": {"T"}})
+		_ = r.fill()
+		giveUp := func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(errTrial) }
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: giveUp})
+		time.Sleep(time.Minute)
+		require.Regexp(t, `dead letters of consumer group G: resend .* for consumer group [GH]: consume`, r.send().Error())
+	})
+}
+
+func TestAWaitingMessageOfALightQueueKeepsOnlyItselfInItsParent(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		r.lightQueues = []string{"%LMQ%a"}
+		var got inbox
+		consumer(t, r.c, pocketmq.ConsumerConfig{
+			Group: "G", Subscriptions: all(r.lightQueues...), LightParent: "T", Pop: true, Handler: failUntil(time.Now().Add(time.Hour), &got),
+		})
+		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LightQueues: r.lightQueues, Body: []byte("waits")})))
+		for range 2 * smallLimit / (32 << 10) {
+			time.Sleep(time.Second)
+			require.NoError(t, r.send())
+		}
+		time.Sleep(time.Hour)
+		require.Equal(t, []string{"waits"}, got.bodies())
 	})
 }

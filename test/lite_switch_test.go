@@ -1,6 +1,7 @@
 package pocketmq_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -55,5 +56,70 @@ func TestFromSkipsNoBacklogAfterTheBindingIsRemoved(t *testing.T) {
 		require.NoError(t, second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "a", Body: []byte("backlog")})))
 		require.NoError(t, c.Admin().UpdateGroup(t.Context(), "G", pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{}}))
 		requireBacklogDespiteFromEnd(t, c)
+	})
+}
+
+// failUntil returns a handler that lets the message "waits" wait for some time.
+func failUntil(due time.Time, got *inbox) func(context.Context, []*pocketmq.MessageExt) error {
+	return func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+		if string(msgs[0].Body) != "waits" {
+			return nil
+		}
+		if wait := time.Until(due); wait > 0 {
+			return pocketmq.RetryIn(errTrial, wait)
+		}
+		return got.handler("c")(ctx, msgs)
+	}
+}
+
+func TestAWaitingMessageOfABoundGroupKeepsOnlyItself(t *testing.T) {
+	eachInBubble(t, map[string]bool{"stays with Pop": false, "returns to LiteTopics": true}, func(t *testing.T, returns bool) {
+		r := newRemedyRig(t, nil)
+		r.liteTopic = "a"
+		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}).Close())
+		var got inbox
+		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Handler: failUntil(time.Now().Add(time.Hour), &got)}
+		co := consumer(t, r.c, cfg)
+		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "a", Body: []byte("waits")})))
+		for range 2 * smallLimit / (32 << 10) {
+			time.Sleep(time.Second)
+			require.NoError(t, r.send())
+		}
+		if returns {
+			require.NoError(t, co.Close())
+			cfg.Pop = false
+			cfg.LiteTopics = true
+			consumer(t, r.c, cfg)
+		}
+		time.Sleep(time.Hour)
+		require.Equal(t, []string{"waits"}, got.bodies())
+		require.Empty(t, r.c.Master("broker-a").Status().Kept)
+	})
+}
+
+func TestAGroupThatReturnsToItsParentHasLostNothing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		r.liteTopic = "a"
+		bind := func(parent string) {
+			update := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: parent, Wildcard: true}}
+			require.NoError(t, r.c.Admin().UpdateGroup(t.Context(), "G", update))
+		}
+		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "ordinary"}).Close())
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "ordinary", "T")) // it keeps only the parent's queues
+		co := r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true})
+		time.Sleep(time.Second)
+		require.NoError(t, r.send())
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "other", Subscriptions: all("U"), Handler: new(inbox).handler("c")})
+		for range 2 * smallLimit / (32 << 10) { // so that the parent's message is moved, and its lite topic loses it
+			time.Sleep(time.Second)
+			require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "U", LiteTopic: "b", Body: make([]byte, 32<<10)})))
+		}
+		bind("U")
+		bind("T")
+		time.Sleep(time.Second)
+		require.Zero(t, r.losses.Load())
 	})
 }

@@ -52,7 +52,7 @@ func (s *Service) needsParent(ctx context.Context, group, parent string) (bool, 
 		queue := lite.Queue(parent, string(name))
 		offset, named := v.LightOffset(queue)
 		committed, _ := s.Meta.Offsets.Query(group, queue, 0)
-		return !named || committed <= offset && offset < s.Storage.Store().MinOffset(queue, 0)
+		return !named || committed <= offset && s.HasLeftLiteTopic(v)
 	}), nil
 }
 

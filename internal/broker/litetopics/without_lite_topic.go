@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
@@ -105,12 +106,14 @@ func (s *Service) hasUnnamed(group, parent string) bool {
 	return surplus > 0 && s.hasStored(group, parent, unnamed)
 }
 
-// hasStored reports whether a readable message of a parent matches, from a group's committed offsets on.
+// hasStored reports whether a readable message of a parent matches that a group has not finished there.
 func (s *Service) hasStored(group, parent string, matches func(message.View) bool) bool {
 	for id := range s.Storage.Store().QueueCount(parent) {
 		committed, _ := s.Meta.Offsets.Query(group, parent, id)
+		end, popped := s.Pops.Sparse(pop.Key{Group: group, Topic: parent, Queue: id}, committed)
 		for v := range s.Storage.Messages(parent, id, committed) {
-			if matches(v) {
+			_, waits := slices.BinarySearch(popped, v.QueueOffset())
+			if (waits || v.QueueOffset() >= end) && matches(v) {
 				return true
 			}
 		}

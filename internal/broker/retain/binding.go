@@ -15,7 +15,8 @@ import (
 func (p *Policy) ReportBinding(group, parent string) {
 	subscription := p.Records(group).Of(parent)
 	subscribes := subscription.State != "" && subscription.State != protocol.SubscriptionDeleted
-	if !subscribes || p.IsBound(group, parent) || p.Meta.HasOffsets(group, parent) {
+	keptAll := p.Meta.Durable() && !p.Meta.Mark.Partial() && p.Meta.MaxAge(parent) == 0 // the lite topics lost only what it had finished
+	if !subscribes || keptAll || p.IsBound(group, parent) || p.Meta.HasOffsets(group, parent) {
 		return
 	}
 	retention := max(p.Meta.Retentions()[parent], 0)
@@ -30,7 +31,7 @@ func (p *Policy) ReportBinding(group, parent string) {
 				break
 			}
 			wasSubscribed := v.StoreTime()+retention.Milliseconds() >= subscription.Since
-			if wasSubscribed && p.hasLeftLiteTopic(v) {
+			if wasSubscribed && p.HasLeftLiteTopic(v) {
 				lost++
 			}
 		}
@@ -48,7 +49,7 @@ func (p *Policy) HasBacklogOnlyInParent(group, parent string) bool {
 	}
 	for _, q := range p.Backlog(group, parent) {
 		for v := range p.Storage.Messages(parent, q.QueueID, q.Next()) {
-			if p.hasLeftLiteTopic(v) {
+			if p.HasLeftLiteTopic(v) {
 				return true
 			}
 		}
@@ -56,8 +57,8 @@ func (p *Policy) HasBacklogOnlyInParent(group, parent string) bool {
 	return false
 }
 
-// hasLeftLiteTopic reports whether a parent's message has a lite topic that no longer holds it.
-func (p *Policy) hasLeftLiteTopic(v message.View) bool {
+// HasLeftLiteTopic reports whether a parent's message has a lite topic that no longer holds it.
+func (p *Policy) HasLeftLiteTopic(v message.View) bool {
 	st := p.Storage.Store()
 	for queue, offset := range placesOf(v) {
 		if !lite.IsQueue(queue.Topic) {

@@ -140,6 +140,10 @@ func (p *Policy) restrict(r reader, scan durableScan) reader {
 	if onlyDurable {
 		kept = scan.possible()
 	}
+	if r.within != nil {
+		kept = kept.intersect(r.within)
+		r.within = nil
+	}
 	if !r.expiredAt.IsZero() {
 		if later, err := st.OffsetByTime(q.Topic, q.ID, r.expiredAt.Add(time.Millisecond), store.LowerBoundary); err == nil {
 			end = endOfStored(st, q, min(r.next, later), later)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -56,14 +57,14 @@ func (p *Policy) originOf(st *store.Store, q store.QueueID) scanOrigin {
 type lightScanner struct {
 	policy      *Policy
 	store       *store.Store
-	keptFrom    map[string]int64            // by light queue: the first offset that a reader keeps
+	unfinished  map[string]ranges           // by light queue: the offsets that a reader keeps
 	known, next map[store.QueueID]queueScan // of the previous scanner, and of this one
 	bytesToRead int
 }
 
 func (p *Policy) newLightScanner() *lightScanner {
 	s := &lightScanner{policy: p, store: p.Storage.Store(), bytesToRead: maxListingBytes}
-	s.keptFrom, s.next = make(map[string]int64), make(map[store.QueueID]queueScan)
+	s.unfinished, s.next = make(map[string]ranges), make(map[store.QueueID]queueScan)
 	if known := p.scans.Load(); known != nil {
 		s.known = *known
 	}
@@ -77,9 +78,8 @@ func (s *lightScanner) note(r reader) {
 	if r.expired || !r.expiredAt.IsZero() || !isPlainLightQueue(r.queue.Topic) {
 		return
 	}
-	if from, ok := s.keptFrom[r.queue.Topic]; !ok || r.next < from {
-		s.keptFrom[r.queue.Topic] = r.next
-	}
+	end, popped := s.policy.Pops.Sparse(pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}, r.next)
+	s.unfinished[r.queue.Topic] = s.unfinished[r.queue.Topic].union(rangesOf(popped).union(rangeFrom(end)))
 }
 
 // narrow removes from the reader of a queue without a subscription what only light queues have needed.
@@ -110,7 +110,7 @@ func (s *lightScanner) scan(q store.QueueID, stored store.Range, liteRead bool) 
 		scan.kept = slices.DeleteFunc(slices.Clone(known.kept), func(m keptMessage) bool { return m.offset < stored.Min || !s.keeps(m) })
 	}
 	limit := maxKeptSingly
-	if len(s.keptFrom) == 0 {
+	if len(s.unfinished) == 0 {
 		limit = maxKeptWithoutLightQueues
 	}
 	for scan.end < stored.Max && len(scan.kept) < limit && s.bytesToRead > 0 {
@@ -149,6 +149,7 @@ func keptMessageOf(v message.View) (m keptMessage, named bool) {
 func (s *lightScanner) keeps(m keptMessage) bool {
 	return len(m.copies) == 0 || slices.ContainsFunc(m.copies, func(c lightCopy) bool {
 		deleted := c.offset >= s.store.NextOffset(c.queue, 0)
-		return !deleted && c.offset >= max(s.keptFrom[c.queue], s.store.MinOffset(c.queue, 0))
+		unfinished, hasReader := s.unfinished[c.queue]
+		return !deleted && c.offset >= s.store.MinOffset(c.queue, 0) && (!hasReader || unfinished.contains(c.offset))
 	})
 }

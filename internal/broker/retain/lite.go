@@ -2,11 +2,9 @@ package retain
 
 import (
 	"slices"
-	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
-	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -28,7 +26,7 @@ type LiteGate struct {
 // liteSubscriber is a group whose subscription covers the lite topics of a parent.
 type liteSubscriber struct {
 	reader
-	progressIn func(queue string) protocol.ConsumeStats
+	readerOf func(queue string) reader
 }
 
 // LiteGate returns the gate for the present subscriptions.
@@ -37,7 +35,8 @@ func (p *Policy) LiteGate(parent string) LiteGate {
 	for s := range p.ScopesIn(parent) {
 		p.noteReadership(all, s)
 		if r := p.Subscriptions(s).Of(parent); r.State != "" && p.coversLite(s.Group, parent) {
-			g.groups = append(g.groups, liteSubscriber{p.subscriber(s.Group, r), p.liteProgress(s.Group, parent)})
+			subscriber := p.subscriber(s.Group, r)
+			g.groups = append(g.groups, liteSubscriber{subscriber, p.liteReaders(subscriber, parent)})
 		}
 	}
 	g.awaits = p.awaitsSubscription(all, parent)
@@ -48,60 +47,28 @@ func (p *Policy) coversLite(group, parent string) bool {
 	return p.Meta.Groups.Lite(group).Parent != "" || !p.Meta.HasOffsets(group, parent)
 }
 
-// liteProgress returns a function for a group's progress in a lite topic of a parent. It includes
+// liteReaders returns a function for a subscriber's reader of a lite topic of a parent. That omits
 // what the group has finished in the parent's own queues, also if it is now bound to another parent.
-func (p *Policy) liteProgress(group, parent string) func(queue string) protocol.ConsumeStats {
-	own := func(queue string) protocol.ConsumeStats { return p.Queue(progress.Scope{Group: group}, queue, 0) }
+func (p *Policy) liteReaders(subscriber reader, parent string) func(queue string) reader {
+	group := subscriber.group
+	own := func(queue string) reader { return subscriber.at(p.Queue(progress.Scope{Group: group}, queue, 0)) }
 	if !p.Meta.HasOffsets(group, parent) || p.ReadsLite(group, parent) {
 		return own
 	}
-	since := p.unfinishedSince(group, parent)
-	return func(queue string) protocol.ConsumeStats {
-		q := own(queue)
-		if q.Lag() == 0 {
-			return q
-		}
-		next, err := p.Storage.Store().OffsetByTime(queue, 0, since, store.LowerBoundary)
-		if err != nil || next <= q.Next() {
-			return q
-		}
-		return protocol.ConsumeStats{Topic: queue, ConsumerOffset: next, BrokerOffset: max(q.BrokerOffset, next), InFlight: q.InFlight}
-	}
-}
-
-// unfinishedSince returns a time before which a group has finished all messages in a topic's own queues.
-func (p *Policy) unfinishedSince(group, topic string) time.Time {
-	st, since := p.Storage.Store(), time.Now().Add(-time.Second) // an append gets its time before its position
-	if at := st.Positions().Dispatched; at < st.Assigned() {     // the later records are in no queue yet
-		var known bool
-		if since, known = st.LoggedAt(at); !known {
-			return time.UnixMilli(0)
-		}
-	}
-	for id := range p.Meta.BacklogQueues(topic) {
-		q := p.Queue(progress.Scope{Group: group}, topic, id)
-		if q.Lag() == 0 {
-			continue
-		}
-		stored, err := st.StoreTime(topic, id, q.Next())
-		if err != nil {
-			return time.UnixMilli(0)
-		}
-		if stored.Before(since) {
-			since = stored
-		}
-	}
-	return since
+	inParent := p.progressInParent(group, parent)
+	return func(queue string) reader { return inParent.narrow(own(queue)) }
 }
 
 // Allows reports whether a lite topic may be deleted, and what the groups would lose.
 func (g LiteGate) Allows(queue string) (lost []Backlog, ok bool) {
 	for _, s := range g.groups {
-		switch q := s.progressIn(queue); {
-		case q.InFlight > 0 || g.policy.keepsAny(s.at(q)):
+		r := s.readerOf(queue)
+		inFlight := g.policy.Queue(progress.Scope{Group: r.group}, queue, 0).InFlight
+		switch {
+		case inFlight > 0 || g.policy.keepsAny(r):
 			return nil, false
-		case q.Lag() > 0:
-			lost = append(lost, Backlog{s.group, g.parent, q.Lag()})
+		case r.lag > 0:
+			lost = append(lost, Backlog{r.group, g.parent, r.lag})
 		}
 	}
 	return lost, !g.awaits || !g.policy.hasDurable(store.QueueID{Topic: queue}, 0)

@@ -109,11 +109,7 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 
 // asRanges returns a sparse hold in the form of the holds under a maximum age. Merging the two forms would fill their gaps.
 func asRanges(sparse store.Rule) store.Rule {
-	var needed ranges
-	for _, offset := range sparse.Needed {
-		needed = append(needed, store.Range{Min: offset, Max: offset + 1})
-	}
-	return store.Rule{From: sparse.From, SparseTo: sparse.From, Within: needed.union(rangeFrom(sparse.SparseTo))}
+	return store.Rule{From: sparse.From, SparseTo: sparse.From, Within: rangesOf(sparse.Needed).union(rangeFrom(sparse.SparseTo))}
 }
 
 // lister finds lite messages in their parents. It reads each record only once.

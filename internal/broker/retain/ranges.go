@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -12,6 +13,19 @@ import (
 type ranges []store.Range
 
 func rangeFrom(offset int64) ranges { return ranges{{Min: offset, Max: math.MaxInt64}} }
+
+// rangesOf returns sorted offsets as ranges.
+func rangesOf(offsets []int64) (rs ranges) {
+	for _, offset := range offsets {
+		rs = rs.plus(store.Range{Min: offset, Max: offset + 1})
+	}
+	return rs
+}
+
+func (rs ranges) contains(offset int64) bool {
+	i := sort.Search(len(rs), func(i int) bool { return rs[i].Max > offset })
+	return i < len(rs) && rs[i].Min <= offset
+}
 
 // plus appends a range that starts no earlier than the others. It may change rs.
 func (rs ranges) plus(r store.Range) ranges {
@@ -42,6 +56,13 @@ func (rs ranges) clip(first, end int64) (clipped ranges) {
 		}
 	}
 	return clipped
+}
+
+func (rs ranges) intersect(others ranges) (shared ranges) {
+	for _, r := range others {
+		shared = append(shared, rs.clip(r.Min, r.Max)...)
+	}
+	return shared
 }
 
 func (rs ranges) count() (n int64) {

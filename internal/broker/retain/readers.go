@@ -24,6 +24,7 @@ type reader struct {
 	only      *selection // nil unless it needs only some messages from next on; see lightScanner
 	expiredAt time.Time  // of a subscription that still keeps its durable messages up to then
 	within    ranges     // nil unless it keeps only these offsets, and lag counts only those; see Policy.restrict
+	listedTo  int64      // below it, the group has finished in the parent what within omits
 	overAge   int64      // the part of lag that is popped, and so outlasts the topic's maximum age
 }
 
@@ -48,7 +49,7 @@ func (r reader) at(q protocol.ConsumeStats) reader {
 
 // spares reports whether r keeps the message at an offset while that is unfinished.
 func (r reader) spares(offset int64) bool {
-	return !r.expired && (r.within == nil || len(r.within.clip(offset, offset+1)) > 0)
+	return !r.expired && (r.within == nil || r.within.contains(offset))
 }
 
 // finisher returns the group whose POP state has what r has finished after next.
@@ -122,10 +123,10 @@ func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string) (li
 			add(q, r)
 		}
 		if names := liteQueues[record.Topic]; len(names) > 0 && p.coversLite(s.Group, record.Topic) {
-			progressIn := p.liteProgress(s.Group, record.Topic)
 			r.repeated = !p.ReadsLite(s.Group, record.Topic)
+			readerOf := p.liteReaders(r, record.Topic)
 			for _, name := range names {
-				add(progressIn(name), r)
+				list = append(list, readerOf(name))
 			}
 		}
 	}

@@ -97,7 +97,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		for r := range p.readers() {
 			k := pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}
 			if from, ok := popped[k]; ok { // the group may have finished a lite topic's entries in its parent
-				popped[k] = max(from, r.next)
+				popped[k] = max(from, r.next, r.listedTo)
 			}
 			switch {
 			case r.expired: // it holds nothing
@@ -144,11 +144,8 @@ func (p *Policy) SaveRules() {
 
 // unfinished returns the offsets from first and below end that a group has popped and not finished. Only
 // those outlast a maximum age, so the store reports the messages between them as deleted.
-func (p *Policy) unfinished(k pop.Key, first, end int64) (popped ranges) {
-	for _, offset := range p.Pops.Unfinished(k, first, end) {
-		popped = popped.plus(store.Range{Min: offset, Max: offset + 1})
-	}
-	return popped
+func (p *Policy) unfinished(k pop.Key, first, end int64) ranges {
+	return rangesOf(p.Pops.Unfinished(k, first, end))
 }
 
 // mergeHolds returns a hold of everything that either one holds.

@@ -80,7 +80,8 @@ func (p *Policy) WhyFull() string {
 		text, lasts = h.String(), time.Second
 		letters := slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.remedy != deadLetterRemedy })
 		if len(letters) > 0 && h.remedy != deadLetterRemedy && p.replacements.outcomesWait() {
-			text += "; consumers wait for space for their retries and dead letters" + slices.MaxFunc(letters, compareHolders).String()
+			const waiting = "; consumers wait for space for their retries and dead letters, so repeat the first remedy until they continue"
+			text = waiting + slices.MaxFunc(letters, compareHolders).String() + text
 		}
 	}
 	if p.isMostlyGarbage(all) {
