@@ -10,30 +10,60 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
-func TestASubscriptionExpiresOnlyAfterItsScheduledMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		ctx := t.Context()
-		c := run(t, pocketmq.ClusterConfig{
-			Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "U": 1}, Groups: pair(0, pocketmq.BrokerConfig{Retention: time.Minute}),
-		})
-		start := func(group, topic string) *pocketmq.Consumer {
-			return consumer(t, c, pocketmq.ConsumerConfig{
-				Group: group, Subscriptions: all(topic), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
-			})
-		}
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		schedule := func(delay time.Duration) {
-			require.NoError(t, second(p.Send(ctx, &pocketmq.Message{Topic: "T", Body: []byte("scheduled"), Delay: delay})))
-		}
-		start("other", "T")
-		require.NoError(t, start("G", "T").Close())
-		schedule(20 * time.Minute)
-		start("G", "U")
-		time.Sleep(10 * time.Minute)
-		schedule(20 * time.Minute) // after the expiry was due, so it does not postpone that
-		time.Sleep(30 * time.Minute)
+// pendingTime is how long a message stays scheduled, or in an open transaction.
+const pendingTime = 20 * time.Minute
 
-		kept := c.Master("broker-a").Status().Kept
+// expiryRig is a durable cluster in which G has left topic T, which another group still reads.
+type expiryRig struct {
+	t *testing.T
+	c *pocketmq.Cluster
+	p *pocketmq.Producer
+}
+
+func newExpiryRig(t *testing.T) expiryRig {
+	groups := pair(0, pocketmq.BrokerConfig{Retention: time.Minute, TransactionMaxChecks: 1 << 20})
+	c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "U": 1}, Groups: groups})
+	commitsWhenOld := func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		if time.Since(m.BornTime) < pendingTime {
+			return pocketmq.TransactionUnknown, nil
+		}
+		return pocketmq.TransactionCommit, nil
+	}
+	r := expiryRig{t, c, producer(t, c, pocketmq.ProducerConfig{CheckTransaction: commitsWhenOld})}
+	r.start("other", "T")
+	require.NoError(t, r.start("G", "T").Close())
+	return r
+}
+
+func (r expiryRig) start(group, topic string) *pocketmq.Consumer {
+	return consumer(r.t, r.c, pocketmq.ConsumerConfig{
+		Group: group, Subscriptions: all(topic), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
+	})
+}
+
+func (r expiryRig) schedule() {
+	require.NoError(r.t, second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("scheduled"), Delay: pendingTime})))
+}
+
+func (r expiryRig) prepare() {
+	undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
+	result, _ := r.p.SendInTransaction(r.t.Context(), text("T", "prepared"), undecided)
+	require.Equal(r.t, pocketmq.SendOK, result.Status)
+}
+
+func TestASubscriptionExpiresOnlyAfterItsPendingMessages(t *testing.T) {
+	eachInBubble(t, map[string]func(expiryRig){"timer": expiryRig.schedule, "transaction": expiryRig.prepare}, func(t *testing.T, send func(expiryRig)) {
+		r := newExpiryRig(t)
+		send(r)
+		r.start("G", "U")
+		time.Sleep(pendingTime / 4)
+		require.NoError(t, r.c.PowerOff("broker-a", 0))
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		time.Sleep(pendingTime / 4)
+		send(r) // after the expiry was due, so it does not postpone that
+		time.Sleep(pendingTime * 3 / 2)
+
+		kept := r.c.Master("broker-a").Status().Kept
 		require.Len(t, kept, 1)
 		require.Equal(t, "G", kept[0].Group)
 		require.EqualValues(t, 1, kept[0].Messages)

@@ -19,8 +19,11 @@ import (
 // fullGroup is a consumer group with at most one consumer, and its model. The keys are Message.Flag.
 type fullGroup struct {
 	name     string
-	kind     readerKind
+	kind     readerKind         // decides which messages it must get
+	runsAs   readerKind         // of its consumer
 	consumer *pocketmq.Consumer // nil while the group is stopped
+
+	hasStarted bool // the broker has saved that
 
 	failure   handlerFailure // what the handler returns for every message; "" = nil
 	hasFailed bool           // the group may have dead letters
@@ -34,7 +37,9 @@ type fullGroup struct {
 }
 
 func newFullGroup(name string, kind readerKind) *fullGroup {
-	return &fullGroup{name: name, kind: kind, owed: make(map[int32]bool), givenUp: make(map[int32]bool), firstSeen: make(map[int32]int)}
+	return &fullGroup{
+		name: name, kind: kind, runsAs: kind, owed: make(map[int32]bool), givenUp: make(map[int32]bool), firstSeen: make(map[int32]int),
+	}
 }
 
 func (g *fullGroup) lightQueue() string { return "%LMQ%" + g.name }
@@ -60,18 +65,24 @@ func (h *fullHistory) startGroup(g *fullGroup) {
 	if g.consumer != nil {
 		return
 	}
-	h.rec.Op("start group %s", g.name)
+	cfg := h.consumerConfig(g)
+	cfg.From = h.drawFrom(g)
+	h.rec.Op("start group %s as %s from %v", g.name, g.runsAs, cfg.From)
+	g.consumer = consumer(h.t, h.c, cfg)
+}
+
+func (h *fullHistory) consumerConfig(g *fullGroup) pocketmq.ConsumerConfig {
 	cfg := pocketmq.ConsumerConfig{
 		Group: g.name, Subscriptions: all(g.topic()), MaxReconsume: h.mix.MaxReconsume, Concurrency: 4,
-		Pop:        g.kind == popReader || g.kind == orderlyPopReader || g.kind == lightPopReader,
-		Orderly:    g.kind.blocksQueue(),
-		LiteTopics: g.kind == liteReader,
+		Pop:        g.runsAs == popReader || g.runsAs == orderlyPopReader || g.runsAs == lightPopReader,
+		Orderly:    g.runsAs.blocksQueue(),
+		LiteTopics: g.runsAs == liteReader,
 		Handler:    pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error { return h.handle(g, m) }),
 	}
 	if g.kind.route() == lightRoute {
 		cfg.LightParent = "T"
 	}
-	g.consumer = consumer(h.t, h.c, cfg)
+	return cfg
 }
 
 func (h *fullHistory) stopGroup(g *fullGroup) {
@@ -212,7 +223,7 @@ func (h *fullHistory) handle(g *fullGroup, msg *pocketmq.MessageExt) error {
 	}
 
 	failure := cmp.Or(g.failure, m.failure)
-	if wouldBuildBacklog := m.waitsLong && g.kind.blocksQueue(); wouldBuildBacklog {
+	if wouldBuildBacklog := m.waitsLong && g.runsAs.blocksQueue(); wouldBuildBacklog {
 		failure = g.failure
 	}
 	g.hasFailed = g.hasFailed || failure != ""
@@ -258,15 +269,15 @@ func (h *fullHistory) deleteDeadLetters() {
 }
 
 // resendDeadLetters expects one call for each group to succeed, however full the broker is.
-// Above a lowered limit, a pass of the cleaner can outlast the call, which the operator then repeats.
+// After a limit was lowered or added, a pass of the cleaner can outlast the call, which the operator then repeats.
 func (h *fullHistory) resendDeadLetters() {
 	for _, g := range h.groups {
 		h.allowRepeats(g)
 		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, nil)
 		if len(resent) > 0 {
-			h.rec.Op("resend %d dead letters of group %s", len(resent), g.name)
+			h.rec.Op("resend %d dead letters of group %s: %v", len(resent), g.name, err)
 		}
-		if errors.Is(err, pocketmq.ErrDiskFull) && h.size() > h.limit {
+		if errors.Is(err, pocketmq.ErrDiskFull) && !h.bounded {
 			continue
 		}
 		require.NoError(h.t, err, "resend dead letters")
@@ -341,5 +352,5 @@ func (h *fullHistory) describeGroup(g *fullGroup) string {
 	}
 	oldest := slices.Sorted(maps.Keys(g.owed))
 	return fmt.Sprintf("group %s (%s): %d handler calls, lag %v (error %v), %d unfinished: %v, from %v",
-		g.name, g.kind, g.calls, lag, err, len(g.owed), kinds, oldest[:min(len(oldest), 5)])
+		g.name, g.runsAs, g.calls, lag, err, len(g.owed), kinds, oldest[:min(len(oldest), 5)])
 }

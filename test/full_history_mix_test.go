@@ -122,6 +122,7 @@ type fullMix struct {
 	Resends    bool // dead letters are resent in each outage, and when all faults end
 	LongErrors bool // the handlers' error becomes long during an outage
 	Keys       int  // of each message
+	Redeploys  bool // groups change their consumers, topics and start positions
 }
 
 func drawFullMix(rng *rand.Rand) fullMix {
@@ -172,6 +173,7 @@ func drawFullMix(rng *rand.Rand) fullMix {
 		m.Bodies = []int{1}
 		m.RetryIn = time.Minute
 	}
+	m.Redeploys = rng.IntN(3) == 0
 	return m
 }
 
@@ -180,7 +182,7 @@ func (m *fullMix) has(f fullFault) bool { return slices.Contains(m.Faults, f) }
 // drawReaders returns one or two groups, or one for topic T and one for each of three light queues. Every message has a reader.
 func drawReaders(rng *rand.Rand) []readerKind {
 	ofTopic := []readerKind{pullReader, pullReader, pullReader, popReader, popReader, popReader, orderlyReader, orderlyPopReader}
-	first := pick(rng, slices.Concat(ofTopic, []readerKind{liteReader, liteReader, liteReader, lightReader}))
+	first := pick(rng, slices.Concat(ofTopic, []readerKind{liteReader, liteReader, liteReader, lightReader, lightPopReader}))
 	if first == lightReader && rng.IntN(2) == 0 {
 		return []readerKind{first, pick(rng, ofTopic), lightPopReader, pick(rng, []readerKind{lightReader, lightPopReader})}
 	}

@@ -109,6 +109,12 @@ func newFullHistory(t *testing.T, rec *testenv.Run, drawMix func(*rand.Rand) ful
 	h.start()
 	h.startGroups() // which begins their subscriptions
 	h.sleep(time.Second)
+	if h.mix.Redeploys {
+		h.sleep(20 * time.Second) // a periodic save records the starts
+		for _, g := range h.groups {
+			g.hasStarted = true
+		}
+	}
 	return h
 }
 
@@ -155,6 +161,9 @@ func (h *fullHistory) drawOperations() (operations []func()) {
 	if h.mix.OnDisk && h.rng.IntN(3) == 0 {
 		operations = append(operations, h.growSettings)
 	}
+	if h.mix.Redeploys {
+		operations = append(operations, h.redeploy, h.redeploy)
+	}
 	for range h.rng.IntN(3) {
 		operations = append(operations, pick(h.rng, more))
 	}
@@ -176,6 +185,11 @@ func (h *fullHistory) start() {
 	if h.mix.Discards {
 		broker.TransactionMaxChecks = 2
 	}
+	topics := map[string]int{"T": 2}
+	if h.mix.Redeploys {
+		broker.Retention = redeployRetention
+		topics["U"] = 1
+	}
 	expiresTombstones := h.rec.Seed%5 < 2
 	if expiresTombstones {
 		broker.TombstoneRetention = time.Second
@@ -189,7 +203,7 @@ func (h *fullHistory) start() {
 		TransactionScan: 20 * time.Second, TransactionImmunity: transactionImmunity,
 	}
 	c, err := startCluster(h.t.Context(), h.t, pocketmq.ClusterConfig{
-		Dir: h.dir, Durable: true, Topics: map[string]int{"T": 2}, Groups: pair(0, broker),
+		Dir: h.dir, Durable: true, Topics: topics, Groups: pair(0, broker),
 		TopicMaxAge: maxAges, Timings: timings, Logger: h.rec.Logger(), OnEvent: h.onEvent,
 	})
 	require.NoError(h.t, err)

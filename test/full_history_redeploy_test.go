@@ -1,0 +1,117 @@
+package pocketmq_test
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// These operations run a group with another config, as a new version of a program would. It keeps its backlog.
+
+// redeployRetention is the broker's with fullMix.Redeploys. A subscription expires after that time too.
+const redeployRetention = time.Minute
+
+// topicReaders are the kinds that read the own queues of topic T.
+var topicReaders = []readerKind{pullReader, orderlyReader, popReader, orderlyPopReader}
+
+func (h *fullHistory) redeploy() {
+	if lacksDisk := h.taken.Load() > 0; lacksDisk { // the changes could not be saved
+		return
+	}
+	pick(h.rng, []func(){h.switchReader, h.switchReader, h.broadcast, h.readOtherTopic})()
+}
+
+// drawFrom returns a start position, which must not apply to a group that has run.
+func (h *fullHistory) drawFrom(g *fullGroup) pocketmq.ConsumeFrom {
+	isRecorded := g.kind.route() != lightRoute && g.hasStarted
+	if !h.mix.Redeploys || !isRecorded || g.runsAs == liteReader {
+		return pocketmq.FromLastOffset
+	}
+	return pick(h.rng, []pocketmq.ConsumeFrom{pocketmq.FromLastOffset, pocketmq.FromEnd, pocketmq.FromTime(time.Now())})
+}
+
+// stopWithBacklog fills the broker and stops a group. Its handlers may have failed before.
+func (h *fullHistory) stopWithBacklog() *fullGroup {
+	g := pick(h.rng, h.groups)
+	if h.rng.IntN(2) == 0 {
+		failure := pick(h.rng, h.mix.Failures)
+		h.rec.Op("all handlers return %s before a redeployment", failure)
+		h.setFailure(failure)
+		h.startGroup(g)
+		h.sendSome()
+		h.sleep(5 * time.Second)
+	}
+	h.stopGroup(g)
+	h.setFailure("")
+	h.sendUntilRefused()
+	return g
+}
+
+// switchReader restarts a group as another kind of consumer that gets the same messages.
+func (h *fullHistory) switchReader() {
+	g := h.stopWithBacklog()
+	switch g.kind.route() {
+	case lightRoute:
+		g.runsAs = pick(h.rng, []readerKind{lightReader, lightPopReader})
+	case liteRoute:
+		g.runsAs = pick(h.rng, append(slices.Clone(topicReaders), liteReader, liteReader))
+	default:
+		g.runsAs = pick(h.rng, topicReaders)
+	}
+	h.startGroup(g)
+}
+
+// broadcast runs a group, or a new one, with a broadcasting member. That finishes no message of a subscription.
+func (h *fullHistory) broadcast() {
+	g := h.stopWithBacklog()
+	cfg := pocketmq.ConsumerConfig{
+		Group: pick(h.rng, []string{g.name, retiredGroup + "-broadcasts"}), Model: pocketmq.Broadcasting, Subscriptions: all(g.topic()),
+		From:    pick(h.rng, []pocketmq.ConsumeFrom{pocketmq.FromEnd, pocketmq.FromFirstOffset}),
+		Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
+	}
+	if g.kind.route() == lightRoute {
+		cfg.LightParent = "T"
+	}
+	h.rec.Op("broadcast in group %s from %v", cfg.Group, cfg.From)
+	h.runInstead(g, cfg)
+}
+
+// readOtherTopic runs a group without its topic. A lite group may be bound to another parent.
+func (h *fullHistory) readOtherTopic() {
+	g := h.stopWithBacklog()
+	if reportsNoExpiry := h.mix.MaxAge > 0 && g.kind == liteReader; reportsNoExpiry { // it has no offsets in the topic that it leaves
+		return
+	}
+	cfg := h.consumerConfig(g)
+	cfg.Subscriptions = all("U")
+	cfg.LightParent = ""
+	h.rec.Op("group %s reads another topic", g.name)
+	if cfg.LiteTopics {
+		h.bind(g, "U")
+	}
+	h.runInstead(g, cfg)
+}
+
+func (h *fullHistory) bind(g *fullGroup, parent string) {
+	update := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: parent, Wildcard: true}}
+	require.NoError(h.t, h.c.Admin().UpdateGroup(h.t.Context(), g.name, update))
+}
+
+// runInstead runs a consumer while a group is stopped, often until the group's subscription has expired.
+func (h *fullHistory) runInstead(g *fullGroup, cfg pocketmq.ConsumerConfig) {
+	co := consumer(h.t, h.c, cfg)
+	h.sleep(pick(h.rng, []time.Duration{5 * time.Second, 2 * redeployRetention}))
+	if h.mix.has(killBroker) && h.rng.IntN(2) == 0 {
+		h.kill()
+	}
+	_ = co.Close() // a full broker may not take its last outcomes
+	h.allowRepeats(g)
+	if cfg.LiteTopics {
+		h.bind(g, "T")
+	}
+	h.startGroup(g)
+}
