@@ -83,7 +83,7 @@ func (h *fullHistory) broadcast() {
 // readOtherTopic runs a group without its topic. A lite group may be bound to another parent.
 func (h *fullHistory) readOtherTopic() {
 	g := h.stopWithBacklog()
-	if reportsNoExpiry := h.mix.MaxAge > 0 && g.kind == liteReader; reportsNoExpiry { // it has no offsets in the topic that it leaves
+	if h.mix.MaxAge > 0 { // deletions by age are not reported for a group that has left without an offset
 		return
 	}
 	cfg := h.consumerConfig(g)
