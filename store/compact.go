@@ -84,7 +84,26 @@ func (s *Store) Compact(ctx context.Context, c Compaction) error {
 func (cm *compactor) newRun(q *consumequeue.Queue, c Compaction) (*compactionRun, error) {
 	r := removal{why: DeletedForCompaction, rules: cm.retention.rules(), below: map[*consumequeue.Queue]int64{q: math.MaxInt64}}
 	err := cm.retention.admit(&r)
-	return &compactionRun{Compaction: c, compactor: cm, q: q, now: nowMillis(), held: r.below[q]}, err
+	held := heldOffsets{from: r.below[q]}
+	if rule := r.rules[QueueID(q.Key)]; rule.Hold && rule.SparseTo > held.from {
+		held = heldOffsets{from: rule.SparseTo, earlier: rule.Needed}
+	}
+	return &compactionRun{Compaction: c, compactor: cm, q: q, now: nowMillis(), held: held}, err
+}
+
+// heldOffsets are those of a compacted queue that a Rule keeps.
+type heldOffsets struct {
+	from    int64
+	earlier []int64 // sorted
+}
+
+func (h heldOffsets) contains(offset int64) bool {
+	_, isListed := slices.BinarySearch(h.earlier, offset)
+	return isListed || offset >= h.from
+}
+
+func (h heldOffsets) equal(other heldOffsets) bool {
+	return h.from == other.from && slices.Equal(h.earlier, other.earlier)
 }
 
 // compactionRun is one Compact.
@@ -94,8 +113,8 @@ type compactionRun struct {
 	q   *consumequeue.Queue
 	now int64 // milliseconds
 
-	held    int64 // the records from this offset on stay
-	carries bool  // it only writes for Store.Carry
+	held    heldOffsets
+	carries bool // it only writes for Store.Carry
 	sharers sharers
 
 	keys      map[string]int // index in latest
@@ -125,7 +144,7 @@ func (c *compactionRun) run(ctx context.Context) error {
 	}
 	kept := slices.DeleteFunc(c.latest, func(e candidate) bool {
 		expiredTombstone := e.isTombstone() && e.graceFrom < c.now && c.now-e.graceFrom >= c.TombstoneRetention.Milliseconds()
-		return e.position > c.UpTo || expiredTombstone && e.offset < c.held
+		return e.position > c.UpTo || expiredTombstone && !c.held.contains(e.offset)
 	})
 	slices.SortFunc(kept, func(a, b candidate) int { return cmp.Compare(a.offset, b.offset) })
 	c.survivors += int64(len(kept))
@@ -179,7 +198,7 @@ func (c *compactionRun) see(rec []byte) {
 	}
 	if v.SysFlag()&message.FlagCompacted == 0 {
 		// The topic was deleted during a send, and created again with another policy.
-		if retention := c.retention.period(); retention < 0 || e.offset >= c.held || v.StoreTime() > c.pauses.cutoff(retention) {
+		if retention := c.retention.period(); retention < 0 || c.held.contains(e.offset) || v.StoreTime() > c.pauses.cutoff(retention) {
 			c.latest = append(c.latest, e)
 		}
 		return
@@ -192,7 +211,7 @@ func (c *compactionRun) see(rec []byte) {
 			e.graceFrom = c.now
 		}
 	}
-	if older && c.latest[i].offset < c.held {
+	if older && !c.held.contains(c.latest[i].offset) {
 		c.latest[i] = e
 		return
 	}

@@ -29,9 +29,10 @@ func (sv *surveyor) tombstonePass() time.Duration {
 // latestRecords lists the records below an offset that a compaction would keep.
 type latestRecords struct {
 	need
-	tombstones []int64 // sorted offsets; no rule holds them
-	end, held  int64   // the queue's end and compactionRun.held at the read
-	at         int64   // of the read, in Unix milliseconds
+	tombstones []int64     // sorted offsets; no rule holds them
+	end        int64       // of the queue, at the read
+	held       heldOffsets // at the read
+	at         int64       // of the read, in Unix milliseconds
 }
 
 // findLatest reads the compacted queues that have changed, and reports whether there was any.
@@ -42,7 +43,7 @@ func (cm *compactor) findLatest(ctx context.Context) (found bool, errs error) {
 		run, err := cm.newRun(q, Compaction{Queue: QueueID(q.Key), UpTo: math.MaxInt64})
 		now := latestRecords{end: q.Bounds().Max, held: run.held, at: nowMillis()}
 		last, wasRead := known[q]
-		isUnchanged := last.sparseTo == now.end && last.held == now.held
+		isUnchanged := last.sparseTo == now.end && last.held.equal(now.held)
 		if wasRead && (isUnchanged || now.at-last.at < minRescanMillis) {
 			next[q] = last
 			continue
@@ -64,7 +65,7 @@ func (l *latestRecords) list(records []candidate) {
 	l.sparseTo = l.end
 	for _, record := range records {
 		l.needed = append(l.needed, record.offset)
-		if record.isTombstone() && record.offset < l.held {
+		if record.isTombstone() && !l.held.contains(record.offset) {
 			l.tombstones = append(l.tombstones, record.offset)
 		}
 	}

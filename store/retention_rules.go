@@ -21,7 +21,7 @@ type Rule struct {
 	Hold bool
 	From int64
 	// Below SparseTo, Hold needs only the offsets in Needed, which is sorted. [Store.Carry] leaves
-	// the others behind, so the queue gets gaps.
+	// the others behind, so the queue gets gaps, and a compaction may remove them.
 	SparseTo int64
 	Needed   []int64
 	// Within, if not nil, limits Hold to these ranges of offsets, which are sorted and disjoint. The
