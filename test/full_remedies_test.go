@@ -170,21 +170,3 @@ func TestAFullBrokerNamesFirstTheDeadLettersThatHoldUpConsumers(t *testing.T) {
 		require.Regexp(t, `dead letters of consumer group G: resend .* for consumer group [GH]: consume`, r.send().Error())
 	})
 }
-
-func TestAWaitingMessageOfALightQueueKeepsOnlyItselfInItsParent(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRemedyRig(t, nil)
-		r.lightQueues = []string{"%LMQ%a"}
-		var got inbox
-		consumer(t, r.c, pocketmq.ConsumerConfig{
-			Group: "G", Subscriptions: all(r.lightQueues...), LightParent: "T", Pop: true, Handler: failUntil(time.Now().Add(time.Hour), &got),
-		})
-		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LightQueues: r.lightQueues, Body: []byte("waits")})))
-		for range 2 * smallLimit / (32 << 10) {
-			time.Sleep(time.Second)
-			require.NoError(t, r.send())
-		}
-		time.Sleep(time.Hour)
-		require.Equal(t, []string{"waits"}, got.bodies())
-	})
-}

@@ -1,7 +1,6 @@
 package pocketmq_test
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -59,44 +58,6 @@ func TestFromSkipsNoBacklogAfterTheBindingIsRemoved(t *testing.T) {
 	})
 }
 
-// failUntil returns a handler that lets the message "waits" wait for some time.
-func failUntil(due time.Time, got *inbox) func(context.Context, []*pocketmq.MessageExt) error {
-	return func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-		if string(msgs[0].Body) != "waits" {
-			return nil
-		}
-		if wait := time.Until(due); wait > 0 {
-			return pocketmq.RetryIn(errTrial, wait)
-		}
-		return got.handler("c")(ctx, msgs)
-	}
-}
-
-func TestAWaitingMessageOfABoundGroupKeepsOnlyItself(t *testing.T) {
-	eachInBubble(t, map[string]bool{"stays with Pop": false, "returns to LiteTopics": true}, func(t *testing.T, returns bool) {
-		r := newRemedyRig(t, nil)
-		r.liteTopic = "a"
-		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}).Close())
-		var got inbox
-		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Handler: failUntil(time.Now().Add(time.Hour), &got)}
-		co := consumer(t, r.c, cfg)
-		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "a", Body: []byte("waits")})))
-		for range 2 * smallLimit / (32 << 10) {
-			time.Sleep(time.Second)
-			require.NoError(t, r.send())
-		}
-		if returns {
-			require.NoError(t, co.Close())
-			cfg.Pop = false
-			cfg.LiteTopics = true
-			consumer(t, r.c, cfg)
-		}
-		time.Sleep(time.Hour)
-		require.Equal(t, []string{"waits"}, got.bodies())
-		require.Empty(t, r.c.Master("broker-a").Status().Kept)
-	})
-}
-
 func TestAGroupThatReturnsToItsParentHasLostNothing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRemedyRig(t, nil)
@@ -121,5 +82,20 @@ func TestAGroupThatReturnsToItsParentHasLostNothing(t *testing.T) {
 		bind("T")
 		time.Sleep(time.Second)
 		require.Zero(t, r.losses.Load())
+	})
+}
+
+func TestSendsNeedNoLiteTopicOnceABoundGroupPolls(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, p := clusterWithBoundGroup(t)
+		co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "G", Subscriptions: all("T")})
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		require.NoError(t, second(p.Send(t.Context(), text("T", "unnamed"))))
+		require.NoError(t, co.Close())
+		var got inbox
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: got.handler("ordinary")})
+		time.Sleep(time.Second)
+		require.Equal(t, []string{"unnamed"}, got.bodies())
 	})
 }

@@ -2,7 +2,11 @@ package progress
 
 import (
 	"iter"
+	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -33,6 +37,30 @@ func (t *Tracker) committedOrBound(group, topic string) []string {
 // count only while a client subscribes to them.
 func (t *Tracker) ReadsLite(group, topic string) bool {
 	return t.IsBound(group, topic) && (!t.Meta.HasOffsets(group, topic) || t.Lite.HasClients(group))
+}
+
+// startInParent follows a pull. It gives a bound group its first offsets in the parent's own queues, as a pop does.
+// Only those show that the group gets the messages without a lite topic.
+func (t *Tracker) startInParent(group, topic string) {
+	isFirst := t.Meta.KeepsUnconsumed() && t.IsBound(group, topic) && !t.Meta.HasOffsets(group, topic)
+	if !isFirst || t.Members.Broadcasts(group) || !t.Replica.Role().Master {
+		return
+	}
+	for id := range t.Meta.BacklogQueues(topic) {
+		first := metadata.Offset{Group: group, Topic: topic, Queue: id, Offset: t.Storage.Store().MinOffset(topic, id)}
+		_, _ = t.Meta.Advance(first) // the next pull repeats it
+	}
+}
+
+// HasOnlyLiteClients reports whether a group has clients, and none reads the own queues of its parent.
+func (t *Tracker) HasOnlyLiteClients(group, parent string) bool {
+	g, _ := t.Members.Snapshot(group)
+	ordinary := slices.ContainsFunc(g.Members, func(m groups.Member) bool {
+		_, known := t.Lite.Status(subscribers.Key{Group: group, ClientID: m.ClientID})
+		return !known
+	})
+	assigned, _ := t.Assigned(group, parent)
+	return t.Lite.HasClients(group) && !ordinary && len(assigned) == 0
 }
 
 // QueueIDs yields the queues that a group reads, of a topic that has n.

@@ -190,6 +190,9 @@ func (t *Tracker) RecordStart(group, topic string) {
 func (t *Tracker) Pull(ctx context.Context, group, topic string) error {
 	err := t.Read(ctx, group, topic)
 	t.RecordStart(group, topic)
+	if err == nil {
+		t.startInParent(group, topic)
+	}
 	return err
 }
 

@@ -31,7 +31,7 @@ func (p *Policy) ReportBinding(group, parent string) {
 				break
 			}
 			wasSubscribed := v.StoreTime()+retention.Milliseconds() >= subscription.Since
-			if wasSubscribed && p.HasLeftLiteTopic(v) {
+			if wasSubscribed && p.hasLeftLiteTopic(v) {
 				lost++
 			}
 		}
@@ -49,7 +49,7 @@ func (p *Policy) HasBacklogOnlyInParent(group, parent string) bool {
 	}
 	for _, q := range p.Backlog(group, parent) {
 		for v := range p.Storage.Messages(parent, q.QueueID, q.Next()) {
-			if p.HasLeftLiteTopic(v) {
+			if p.hasLeftLiteTopic(v) {
 				return true
 			}
 		}
@@ -57,8 +57,17 @@ func (p *Policy) HasBacklogOnlyInParent(group, parent string) bool {
 	return false
 }
 
-// HasLeftLiteTopic reports whether a parent's message has a lite topic that no longer holds it.
-func (p *Policy) HasLeftLiteTopic(v message.View) bool {
+// IsOnlyInParent reports whether a group has not got a parent's message from a lite topic, and never would.
+func (p *Policy) IsOnlyInParent(group string, v message.View) bool {
+	name, _ := message.PropertyBytes(v.Properties(), lite.Property)
+	queue := lite.Queue(string(v.Topic()), string(name))
+	offset, named := v.LightOffset(queue)
+	committed, _ := p.Meta.Offsets.Query(group, queue, 0)
+	return !named || committed <= offset && p.hasLeftLiteTopic(v)
+}
+
+// hasLeftLiteTopic reports whether a parent's message has a lite topic that no longer holds it.
+func (p *Policy) hasLeftLiteTopic(v message.View) bool {
 	st := p.Storage.Store()
 	for queue, offset := range placesOf(v) {
 		if !lite.IsQueue(queue.Topic) {

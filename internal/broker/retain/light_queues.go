@@ -35,10 +35,16 @@ type keptMessage struct {
 
 // queueScan is the kept messages of a queue below an offset. It is immutable.
 type queueScan struct {
-	origin   scanOrigin
-	liteRead bool // a subscription keeps the messages that have a lite topic
-	end      int64
-	kept     []keptMessage
+	origin    scanOrigin
+	liteRead  bool // a subscription keeps the messages that have a lite topic
+	from, end int64
+	kept      []keptMessage
+}
+
+// scanKey names a queueScan. The group is "" for a topic without a subscription.
+type scanKey struct {
+	group string
+	queue store.QueueID
 }
 
 // scanOrigin changes whenever an offset may name another message. A slave may still lack carried
@@ -57,14 +63,14 @@ func (p *Policy) originOf(st *store.Store, q store.QueueID) scanOrigin {
 type lightScanner struct {
 	policy      *Policy
 	store       *store.Store
-	unfinished  map[string]ranges           // by light queue: the offsets that a reader keeps
-	known, next map[store.QueueID]queueScan // of the previous scanner, and of this one
+	unfinished  map[string]ranges     // by light queue: the offsets that a reader keeps
+	known, next map[scanKey]queueScan // of the previous scanner, and of this one
 	bytesToRead int
 }
 
 func (p *Policy) newLightScanner() *lightScanner {
 	s := &lightScanner{policy: p, store: p.Storage.Store(), bytesToRead: maxListingBytes}
-	s.unfinished, s.next = make(map[string]ranges), make(map[store.QueueID]queueScan)
+	s.unfinished, s.next = make(map[string]ranges), make(map[scanKey]queueScan)
 	if known := p.scans.Load(); known != nil {
 		s.known = *known
 	}
@@ -85,10 +91,34 @@ func (s *lightScanner) note(r reader) {
 // narrow removes from the reader of a queue without a subscription what only light queues have needed.
 func (s *lightScanner) narrow(r reader, stored store.Range, liteRead bool) reader {
 	scan := s.scan(r.queue, stored, liteRead)
-	s.next[r.queue] = scan
+	s.next[scanKey{queue: r.queue}] = scan
 	if int64(len(scan.kept)) == scan.end-stored.Min {
 		return r
 	}
+	return r.keepingOnly(scan, stored.Max)
+}
+
+// narrowToParent removes from a group's reader of its parent what the lite topics give to its lite consumers.
+func (s *lightScanner) narrowToParent(r reader) reader {
+	q, key := r.queue, scanKey{r.group, r.queue}
+	first, end := max(r.next, s.store.MinOffset(q.Topic, q.ID)), s.store.MaxOffset(q.Topic, q.ID)
+	scan := queueScan{origin: s.policy.originOf(s.store, q), from: first, end: first}
+	if known := s.known[key]; known.origin == scan.origin && known.from <= first && known.end <= end {
+		scan.end = max(known.end, first)
+		scan.kept = slices.DeleteFunc(slices.Clone(known.kept), func(m keptMessage) bool { return m.offset < first })
+	}
+	poppedTo, popped := s.policy.Pops.Sparse(pop.Key{Group: r.group, Topic: q.Topic, Queue: q.ID}, first)
+	s.continueScan(&scan, q, end, maxKeptSingly, func(v message.View) (keptMessage, bool) {
+		isUnfinished := selection{popped, poppedTo}.contains(v.QueueOffset())
+		return keptMessage{offset: v.QueueOffset()}, isUnfinished && s.policy.IsOnlyInParent(r.group, v)
+	})
+	s.next[key] = scan
+	r.listedTo = scan.end
+	return r.keepingOnly(scan, end)
+}
+
+// keepingOnly returns r with the messages that a scan has kept or not read, in a queue with an end.
+func (r reader) keepingOnly(scan queueScan, end int64) reader {
 	r.only = &selection{offsets: make([]int64, len(scan.kept)), end: scan.end}
 	for i, m := range scan.kept {
 		r.only.offsets[i] = m.offset
@@ -97,14 +127,14 @@ func (s *lightScanner) narrow(r reader, stored store.Range, liteRead bool) reade
 	if len(scan.kept) > 0 {
 		r.next = scan.kept[0].offset
 	}
-	r.lag = int64(len(scan.kept)) + max(stored.Max-scan.end, 0)
+	r.lag = int64(len(scan.kept)) + max(end-scan.end, 0)
 	return r
 }
 
 // scan updates and continues the previous scan of a queue.
 func (s *lightScanner) scan(q store.QueueID, stored store.Range, liteRead bool) queueScan {
 	scan := queueScan{origin: s.policy.originOf(s.store, q), liteRead: liteRead, end: stored.Min}
-	known := s.known[q]
+	known := s.known[scanKey{queue: q}]
 	if known.origin == scan.origin && known.liteRead == liteRead && known.end <= s.store.MaxOffset(q.Topic, q.ID) {
 		scan.end = max(known.end, stored.Min)
 		scan.kept = slices.DeleteFunc(slices.Clone(known.kept), func(m keptMessage) bool { return m.offset < stored.Min || !s.keeps(m) })
@@ -113,7 +143,16 @@ func (s *lightScanner) scan(q store.QueueID, stored store.Range, liteRead bool) 
 	if len(s.unfinished) == 0 {
 		limit = maxKeptWithoutLightQueues
 	}
-	for scan.end < stored.Max && len(scan.kept) < limit && s.bytesToRead > 0 {
+	s.continueScan(&scan, q, stored.Max, limit, func(v message.View) (keptMessage, bool) {
+		m, named := keptMessageOf(v)
+		return m, s.keeps(m) && !(named && liteRead)
+	})
+	return scan
+}
+
+// continueScan reads a queue up to an end, until the scan has a number of kept messages.
+func (s *lightScanner) continueScan(scan *queueScan, q store.QueueID, end int64, limit int, keeps func(message.View) (keptMessage, bool)) {
+	for scan.end < end && len(scan.kept) < limit && s.bytesToRead > 0 {
 		most := min(limit-len(scan.kept), 1024)
 		got, err := s.store.Get(store.GetRequest{Topic: q.Topic, QueueID: q.ID, Offset: scan.end, MaxMessages: most, MaxBytes: 1 << 20})
 		if err != nil || got.Next <= scan.end { // the rest is kept
@@ -121,14 +160,12 @@ func (s *lightScanner) scan(q store.QueueID, stored store.Range, liteRead bool) 
 		}
 		for _, record := range got.Records {
 			s.bytesToRead -= len(record)
-			m, named := keptMessageOf(record)
-			if s.keeps(m) && !(named && liteRead) {
+			if m, isKept := keeps(record); isKept {
 				scan.kept = append(scan.kept, m)
 			}
 		}
 		scan.end = got.Next
 	}
-	return scan
 }
 
 // keptMessageOf also reports whether v has a lite topic.

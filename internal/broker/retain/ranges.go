@@ -78,6 +78,11 @@ type selection struct {
 	end     int64
 }
 
+func (s selection) contains(offset int64) bool {
+	_, isListed := slices.BinarySearch(s.offsets, offset)
+	return isListed || offset >= s.end
+}
+
 // countIn returns how many offsets of the ranges are selected.
 func (s selection) countIn(rs ranges) int64 {
 	n := rs.clip(s.end, math.MaxInt64).count()

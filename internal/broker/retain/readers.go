@@ -24,7 +24,7 @@ type reader struct {
 	only      *selection // nil unless it needs only some messages from next on; see lightScanner
 	expiredAt time.Time  // of a subscription that still keeps its durable messages up to then
 	within    ranges     // nil unless it keeps only these offsets, and lag counts only those; see Policy.restrict
-	listedTo  int64      // below it, the group has finished in the parent what within omits
+	listedTo  int64      // below it, within or only decides, whatever the group has popped here
 	overAge   int64      // the part of lag that is popped, and so outlasts the topic's maximum age
 }
 
@@ -49,7 +49,7 @@ func (r reader) at(q protocol.ConsumeStats) reader {
 
 // spares reports whether r keeps the message at an offset while that is unfinished.
 func (r reader) spares(offset int64) bool {
-	return !r.expired && (r.within == nil || r.within.contains(offset))
+	return !r.expired && (r.within == nil || r.within.contains(offset)) && (r.only == nil || r.only.contains(offset))
 }
 
 // finisher returns the group whose POP state has what r has finished after next.
@@ -72,6 +72,9 @@ func (p *Policy) unrestrictedReaders() iter.Seq[reader] {
 		for s := range p.Scopes() {
 			p.noteReadership(readership, s)
 			for _, r := range p.readersOf(s, liteQueues) {
+				if p.hasLeftParent(r) {
+					r = scanner.narrowToParent(r)
+				}
 				scanner.note(r)
 				if r.queue.Topic != message.DLQTopic(s.Group) && !yield(r) {
 					return
@@ -109,6 +112,11 @@ func (p *Policy) unrestrictedReaders() iter.Seq[reader] {
 		}
 		p.scans.Store(&scanner.next)
 	}
+}
+
+// hasLeftParent reports whether r is in the own queue of a parent whose lite topics its group reads instead.
+func (p *Policy) hasLeftParent(r reader) bool {
+	return r.lag > 0 && p.Meta.KeepsUnconsumed() && p.IsBound(r.group, r.queue.Topic) && p.HasOnlyLiteClients(r.group, r.queue.Topic)
 }
 
 func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string) (list []reader) {

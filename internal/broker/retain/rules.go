@@ -37,8 +37,8 @@ type Policy struct {
 
 	replacements replacements
 
-	listings     atomic.Pointer[map[listingKey]listing]      // see lister
-	scans        atomic.Pointer[map[store.QueueID]queueScan] // see lightScanner
+	listings     atomic.Pointer[map[listingKey]listing] // see lister
+	scans        atomic.Pointer[map[scanKey]queueScan]  // see lightScanner
 	durableScans atomic.Pointer[map[store.QueueID]durableScan]
 	whyFull      atomic.Pointer[reason]
 	decided      atomic.Bool               // the last KeepFrom did not follow a master

@@ -116,31 +116,44 @@ func (p *Policy) keepingReaders() (list []reader) {
 	return list
 }
 
+// backlogKind distinguishes the parts of a backlog that need different remedies.
+type backlogKind int
+
+const (
+	plainBacklog   backlogKind = iota
+	overAgeBacklog             // see reader.overAge
+	parentBacklog              // see lightScanner.narrowToParent
+)
+
 // backlogHolders returns the backlogs by group and topic. A topic includes its lite topics.
 func (p *Policy) backlogHolders(readers []reader) (list []holder) {
 	type part struct {
 		group, topic string
-		isOverAge    bool
+		kind         backlogKind
 	}
 	messages, bytes := make(map[part]int64), make(map[part]int64)
-	add := func(r reader, n int64, isOverAge bool) {
+	add := func(r reader, n int64, kind backlogKind) {
 		if n <= 0 {
 			return
 		}
-		key := part{r.group, lite.Topic(r.queue.Topic).Owner(), isOverAge}
+		key := part{r.group, lite.Topic(r.queue.Topic).Owner(), kind}
 		bytes[key] += p.backlogBytes(r, n)
 		if !r.repeated {
 			messages[key] += n
 		}
 	}
 	for _, r := range readers {
-		if !isPlainLightQueue(r.queue.Topic) {
-			add(r, r.lag-r.overAge-p.keptForLightQueues(r), false)
-			add(r, r.overAge, true)
+		switch {
+		case isPlainLightQueue(r.queue.Topic):
+		case r.group != "" && r.only != nil:
+			add(r, r.lag, parentBacklog)
+		default:
+			add(r, r.lag-r.overAge-p.keptForLightQueues(r), plainBacklog)
+			add(r, r.overAge, overAgeBacklog)
 		}
 	}
 	for key, n := range messages {
-		list = append(list, p.backlogHolder(Backlog{key.group, key.topic, n}, bytes[key], key.isOverAge))
+		list = append(list, p.backlogHolder(Backlog{key.group, key.topic, n}, bytes[key], key.kind))
 	}
 	return list
 }
@@ -227,11 +240,14 @@ func (p *Policy) keeps(messages int64) string {
 	return fmt.Sprintf("BrokerConfig.KeepUnconsumed keeps %d", messages)
 }
 
-func (p *Policy) backlogHolder(b Backlog, bytes int64, isOverAge bool) holder {
+func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind) holder {
 	what := fmt.Sprintf("messages of topic %s for consumer group %s", b.Topic, b.Group)
 	remedy := "consume or skip them (Admin.SkipBacklog)"
 	switch {
-	case isOverAge:
+	case kind == parentBacklog:
+		what += ", which its lite consumers do not get"
+		remedy = "consume them without LiteTopics, or skip them (Admin.SkipBacklog)"
+	case kind == overAgeBacklog:
 		what = "popped " + what
 		remedy = poppedRemedy
 	case p.Meta.Mark.Any() && p.Meta.MaxAge(b.Topic) > 0 && !message.HoldsCopies(b.Topic):

@@ -66,7 +66,7 @@ func (p *Policy) keptForLightQueues(r reader) int64 {
 	if r.group != "" || scans == nil {
 		return 0
 	}
-	scanned := (*scans)[r.queue].kept
+	scanned := (*scans)[scanKey{queue: r.queue}].kept
 	var n int64
 	for _, m := range scanned {
 		if len(m.copies) > 0 {

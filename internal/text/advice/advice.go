@@ -21,6 +21,7 @@ func ReplaceGoNames(text string) string {
 		{"Admin.DeleteSubscription", "pocketmq subscription delete"},
 		{"GroupUpdate.Lite, ", ""}, // the attribute follows
 		{"LiteGroup.Wildcard (attribute lite.sub.wildcard)", "the attribute lite.sub.wildcard"},
+		{"consume them without LiteTopics", "consume them with an ordinary consumer"},
 		{"consume it without LiteTopics", "consume it with an ordinary consumer"},
 		{"Admin.ResendAndDeleteDeadLetters", "pocketmq group resend --delete"},
 		{"delete keys (Table.Delete)", "send tombstones for some keys"},
