@@ -171,11 +171,11 @@ func (t *Tracker) Read(ctx context.Context, group, topic string) error {
 	return t.useSoon(ctx, group, topic)
 }
 
-// RecordStart follows a pull, pop or notification with KeepUnconsumed. A group that sends one without an offset
+// RecordStart follows a pull, pop or notification at a durable master. A group that sends one without an offset
 // has started at the oldest message, so the start position of a later consumer must not skip its backlog.
 // A periodic save follows. Light queues are exempt, because each change copies all records of the group.
 func (t *Tracker) RecordStart(group, topic string) {
-	if !t.Meta.KeepsUnconsumed() || message.IsLightQueue(topic) {
+	if !t.Meta.Durable() || message.IsLightQueue(topic) {
 		return
 	}
 	r := t.Records(group).Of(topic)

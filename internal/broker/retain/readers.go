@@ -49,7 +49,9 @@ func (r reader) at(q protocol.ConsumeStats) reader {
 
 // spares reports whether r keeps the message at an offset while that is unfinished.
 func (r reader) spares(offset int64) bool {
-	return !r.expired && (r.within == nil || r.within.contains(offset)) && (r.only == nil || r.only.contains(offset))
+	isWithin := r.within == nil || r.within.contains(offset)
+	isSelected := r.only == nil || r.only.contains(offset)
+	return !r.expired && isWithin && isSelected
 }
 
 // finisher returns the group whose POP state has what r has finished after next.
