@@ -58,7 +58,9 @@ func (h *fullHistory) switchReader() {
 	case lightRoute:
 		g.runsAs = pick(h.rng, []readerKind{lightReader, lightPopReader})
 	case liteRoute:
-		g.runsAs = pick(h.rng, append(slices.Clone(topicReaders), liteReader, liteReader))
+		if h.mix.MaxAge == 0 { // a parent and its lite topics expire separately, so a change can miss a few reports
+			g.runsAs = pick(h.rng, append(slices.Clone(topicReaders), liteReader, liteReader))
+		}
 	default:
 		g.runsAs = pick(h.rng, topicReaders)
 	}

@@ -1,6 +1,10 @@
 package pocketmq_test
 
 import (
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -97,5 +101,39 @@ func TestSendsNeedNoLiteTopicOnceABoundGroupPolls(t *testing.T) {
 		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: got.handler("ordinary")})
 		time.Sleep(time.Second)
 		require.Equal(t, []string{"unnamed"}, got.bodies())
+	})
+}
+
+func TestASendWithoutALiteTopicIsRefusedOrKeptWhileItsLastReaderLeaves(t *testing.T) {
+	eachInBubble(t, map[string]bool{"first binding": false, "LiteTopics again": true}, func(t *testing.T, wasBound bool) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true})
+		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		for round := range 100 {
+			name := fmt.Sprint("race", round)
+			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: name, ReadQueues: 1}))
+			ordinary := pocketmq.ConsumerConfig{Group: name, Subscriptions: all(name), Handler: new(inbox).handler("c")}
+			lite := ordinary
+			lite.LiteTopics = true
+			if wasBound {
+				require.NoError(t, consumer(t, c, lite).Close())
+				co := consumer(t, c, ordinary)
+				time.Sleep(time.Second)
+				require.NoError(t, co.Close())
+			}
+			var co *pocketmq.Consumer
+			var starting sync.WaitGroup
+			starting.Go(func() { co, _ = c.StartConsumer(t.Context(), lite) }) // the binding may be refused
+			for range round * 10 {
+				runtime.Gosched()
+			}
+			_, err := p.Send(t.Context(), text(name, "unnamed"))
+			starting.Wait()
+			time.Sleep(time.Second)
+			isKept := slices.ContainsFunc(c.Master("broker-a").Status().Kept, func(k pocketmq.KeptMessages) bool { return k.Topic == name })
+			require.True(t, err != nil || isKept, "round %d", round)
+			if co != nil {
+				require.NoError(t, co.Close())
+			}
+		}
 	})
 }

@@ -27,9 +27,11 @@ func (h *Handlers) handleGroups(mux node.Mux) {
 }
 
 func (h *Handlers) updateGroup(ctx context.Context, _ *node.Session, q *protocol.UpdateGroupRequest) (*protocol.UpdateGroupResponse, error) {
-	if err := h.checkGroup(ctx, q.Config); err != nil {
+	done, err := h.prepareUpdate(ctx, q.Config)
+	if err != nil {
 		return nil, err
 	}
+	defer done()
 	if err := h.Meta.PutGroup(q.Config); err != nil {
 		return nil, err
 	}
@@ -42,9 +44,11 @@ func (h *Handlers) updateGroupList(ctx context.Context, _ *node.Session, q *prot
 		return nil, err
 	}
 	for _, c := range q.Configs {
-		if err := h.checkGroup(ctx, c); err != nil {
+		done, err := h.prepareUpdate(ctx, c)
+		if err != nil {
 			return nil, err
 		}
+		defer done()
 	}
 	for _, c := range q.Configs {
 		if err := h.Meta.PutGroup(c); err != nil {
@@ -54,10 +58,11 @@ func (h *Handlers) updateGroupList(ctx context.Context, _ *node.Session, q *prot
 	return &protocol.UpdateGroupListResponse{}, nil
 }
 
-func (h *Handlers) checkGroup(ctx context.Context, c protocol.GroupConfig) error {
+// prepareUpdate checks a group's settings. Unless it fails, the caller calls done after the update.
+func (h *Handlers) prepareUpdate(ctx context.Context, c protocol.GroupConfig) (done func(), _ error) {
 	parent, err := h.Meta.Groups.CheckAttributes(c, h.Env.Policy.KnownGroupAttributes)
 	if err := cmp.Or(h.Meta.CheckGroupName(c.Name), groups.CheckConfig(c), err); err != nil {
-		return err
+		return nil, err
 	}
 	return h.PrepareBinding(ctx, c.Name, parent)
 }

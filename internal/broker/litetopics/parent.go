@@ -19,13 +19,25 @@ func (s *Service) dropUnusedParentOffsets(ctx context.Context) error {
 		}
 		needed, err := s.needsParent(ctx, group, parent)
 		if err == nil && !needed {
-			err = s.Pop.AsMaster(ctx, func() error { return s.dropOffsets(ctx, group, parent) })
+			err = s.leaveParent(ctx, group, parent)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// leaveParent follows needsParent, and repeats it for the sends that it may have missed.
+func (s *Service) leaveParent(ctx context.Context, group, parent string) error {
+	defer s.leavers.add(group, parent)()
+	if err := s.Replica.AwaitDispatched(ctx); err != nil {
+		return err
+	}
+	if needed, err := s.needsParent(ctx, group, parent); needed || err != nil {
+		return err
+	}
+	return s.Pop.AsMaster(ctx, func() error { return s.dropOffsets(ctx, group, parent) })
 }
 
 // needsParent reports whether a group has an unfinished message that no lite topic would give it.

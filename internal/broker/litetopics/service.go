@@ -34,6 +34,7 @@ type Service struct {
 	refusedSend atomic.Bool // since the last yield
 
 	admissions admissions
+	leavers    leavers
 }
 
 // New registers the handlers with mux.

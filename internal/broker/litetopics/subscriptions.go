@@ -101,7 +101,11 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 		return lite.Group{}, err
 	}
 	if settings.Parent == "" {
-		s.ReportBinding(q.Group, q.Topic)
+		done, err := s.beginBinding(ctx, q.Group, q.Topic)
+		if err != nil {
+			return lite.Group{}, err
+		}
+		defer done()
 		settings.Parent, settings.Wildcard = q.Topic, settings.Wildcard || q.Wildcard
 		c.Attributes = settings.Changes(c.Attributes)
 		c.RequestModes = nil

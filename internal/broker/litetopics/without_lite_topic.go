@@ -1,6 +1,7 @@
 package litetopics
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -16,13 +17,14 @@ import (
 // A bound group never gets a parent's message that has no lite topic. Whichever comes second, the
 // message or the binding, causes a warning. A durable broker refuses it if the message has no other reader.
 
-// CheckUnnamed checks the send of a message without a lite topic.
+// CheckUnnamed checks the send of a message without a lite topic, before its append and after it.
 func (s *Service) CheckUnnamed(topic string) error {
-	if !s.Meta.IsParent(topic) {
+	leaving := s.leavers.of(topic) // first, because a group is removed only after its change
+	if len(leaving) == 0 && !s.Meta.IsParent(topic) {
 		return nil
 	}
 	s.Env.Warnings.Warn(apache.NoLiteTopic(), topic) // a one-way send gets no error
-	if s.Meta.Durable() && s.skipsUnnamed(topic, "") {
+	if s.Meta.Durable() && s.skipsUnnamed(topic, leaving...) {
 		return protocol.Errorf(protocol.MessageIllegal,
 			"the consumers of topic %s read only its lite topics, so each message needs one: set Message.LiteTopic", topic)
 	}
@@ -30,17 +32,34 @@ func (s *Service) CheckUnnamed(topic string) error {
 }
 
 // PrepareBinding precedes an update of a group. It checks the next parent, which may be "", and reports what the group loses.
-func (s *Service) PrepareBinding(ctx context.Context, group, parent string) error {
+// Unless it fails, the caller calls done after the update.
+func (s *Service) PrepareBinding(ctx context.Context, group, parent string) (done func(), _ error) {
 	if !s.IsBound(group, parent) { // first, because the cleaner may drop entries of lite topics while it waits
 		if err := s.checkRoom(ctx, group, parent); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if err := s.checkBinding(ctx, group, parent); err != nil {
-		return err
+		return nil, err
+	}
+	return s.beginBinding(ctx, group, parent)
+}
+
+// beginBinding follows checkBinding, and repeats it for the sends that it may have missed.
+func (s *Service) beginBinding(ctx context.Context, group, parent string) (done func(), err error) {
+	done = func() {}
+	if s.Meta.Durable() && parent != "" && !s.IsBound(group, parent) {
+		done = s.leavers.add(group, parent)
+		if s.skipsUnnamed(parent, s.leavers.of(parent)...) {
+			err = cmp.Or(s.Replica.AwaitDispatched(ctx), s.checkBinding(ctx, group, parent))
+		}
+	}
+	if err != nil {
+		done()
+		return nil, err
 	}
 	s.ReportBinding(group, parent)
-	return nil
+	return done, nil
 }
 
 func (s *Service) checkBinding(ctx context.Context, group, parent string) (err error) {
@@ -51,7 +70,7 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 		return protocol.Errorf(protocol.InvalidParameter, "group %s has a backlog in topic %s that the lite topics no longer hold, so no lite consumer "+
 			"would get it: first consume it without LiteTopics, or skip it (Admin.SkipBacklog)", group, parent)
 	}
-	refuses, found := s.Meta.Durable() && s.skipsUnnamed(parent, group), false
+	refuses, found := s.Meta.Durable() && s.skipsUnnamed(parent, append(s.leavers.of(parent), group)...), false
 	// Pending messages first, because they move to the queues. Reading those of all topics is slow.
 	if s.Meta.KeepsUnconsumed() {
 		found, err = s.hasPendingUnnamed(ctx, parent)
@@ -73,10 +92,10 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 }
 
 // skipsUnnamed reports whether no subscription would get a message of a parent that has no lite
-// topic. It counts the group binds as bound already; that may be "".
-func (s *Service) skipsUnnamed(parent, binds string) bool {
+// topic. It does not count the groups that are leaving.
+func (s *Service) skipsUnnamed(parent string, leaving ...string) bool {
 	for scope := range s.ScopesIn(parent) {
-		bound := scope.Group == binds || s.IsBound(scope.Group, parent) && !s.Meta.HasOffsets(scope.Group, parent)
+		bound := slices.Contains(leaving, scope.Group) || s.IsBound(scope.Group, parent) && !s.Meta.HasOffsets(scope.Group, parent)
 		if !bound && (groups.Keeps(s.Subscriptions(scope).Of(parent)) || scope.Broadcasting && slices.Contains(scope.Topics, parent)) {
 			return false
 		}

@@ -35,7 +35,8 @@ func (h *Handlers) encode(b *store.Batch, rec *message.Record, q *protocol.SendM
 		if err != nil {
 			return options{}, err
 		}
-		return options{queueID: int(rec.QueueID), wait: whole.wait}, h.encodeBatch(b, rec, q, &whole)
+		err = h.encodeBatch(b, rec, q, &whole)
+		return options{queueID: int(rec.QueueID), wait: whole.wait, unnamed: whole.unnamed}, err
 	}
 	return h.encodeSingle(b, rec, q, writeQueues, deadLetter)
 }
@@ -215,6 +216,7 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 		if err := h.checkKey(rec, &opts); err != nil {
 			return err
 		}
+		whole.unnamed = whole.unnamed || opts.unnamed
 		props = h.storedProperties(q.Topic, props, &opts)
 		if len(item.Body) == 0 && rec.SysFlag&message.FlagCompacted != 0 { // RocketMQ's way to delete a key
 			props = string(message.AppendProperty(message.AppendWithout(nil, props, message.PropTombstone), message.PropTombstone, "true"))
@@ -237,6 +239,7 @@ func (h *Handlers) checkKey(rec *message.Record, opts *options) error {
 	if opts.lite {
 		return nil
 	}
+	opts.unnamed = true
 	return h.CheckUnnamed(rec.Topic)
 }
 

@@ -30,6 +30,7 @@ type options struct {
 	ordered     bool   // it has a sharding key
 	lightQueues string // separated by commas
 	lite        bool   // lightQueues has its lite topic, and replaces the property
+	unnamed     bool   // it, or a message of its batch, has no lite topic
 	wait        replication.Wait
 	delayLevel  int    // 0 = no delay
 	due         int64  // of a timer, in Unix milliseconds; 0 = none

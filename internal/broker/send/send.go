@@ -166,6 +166,9 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	}
 	at, err := h.Replica.Append(ctx, batch, replication.Options{Wait: opts.wait, Purpose: purpose, Callers: callers})
 	appended(err)
+	if err == nil && opts.unnamed && h.Meta.Durable() { // its last reader may have left meanwhile
+		err = h.CheckUnnamed(topic.Name)
+	}
 	if err != nil {
 		return nil, err
 	}
