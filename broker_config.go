@@ -202,8 +202,8 @@ type BrokerConfig struct {
 	// MaxBytes limits the size of Dir, and is at least 4 MiB [no limit]; -1 = no limit. It acts like a
 	// disk of that size; see MinFreeBytes. With Durable or KeepUnconsumed, sends get ErrDiskFull until
 	// messages are consumed. They leave a sixth of it, or the room to deliver and retry the messages,
-	// so a message may take about a fifth. If a backlog needs more than a lowered limit, sends are refused,
-	// and the directory may grow before it drains.
+	// so one message of about a fifth fills it: allow at least ten times the largest. If a backlog needs
+	// more than a lowered limit, sends are refused, and the directory may grow before it drains.
 	// Without those settings, the oldest messages are deleted from two thirds.
 	MaxBytes int64
 	// RetentionBytes deletes the oldest log files while the log is larger [no limit];
