@@ -87,8 +87,6 @@ const (
 	indexedKeyBytes = 12
 	// keyTextBytes is a key in its record, with the separator.
 	keyTextBytes = 3
-	// lightEntryBytes is the later cost of a message in one light queue; see docs/internals/space.md.
-	lightEntryBytes = 300
 	// longestWait is the longest delay of a message or a retry.
 	longestWait = 4 * time.Minute
 	// transactionImmunity is the time before the first check.

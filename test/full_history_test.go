@@ -591,10 +591,7 @@ func (h *fullHistory) refill() {
 	h.stopGroups()
 	m := fullMessage{size: 32 << 10, route: h.mix.Routes[0], timing: atOnce}
 	wanted := h.limit / 2
-	cost := m.size + h.mix.Keys*(keyTextBytes+indexedKeyBytes)
-	if m.route == lightRoute {
-		cost += len(h.lightQueues()) * lightEntryBytes
-	}
+	cost := m.size + h.mix.Keys*(keyTextBytes+2*indexedKeyBytes) // sends leave the room to index a moved message again
 	h.rec.Op("send a new backlog of %d KiB", wanted>>10)
 	for sent := int64(0); sent < wanted; sent += int64(cost) {
 		if !h.within(deadline, func() bool { return h.send(m, 1) }) {
