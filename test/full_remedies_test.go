@@ -19,7 +19,7 @@ type remedyRig struct {
 
 	liteTopic   string // of its sends to T
 	lightQueues []string
-	losses      atomic.Int64 // reports of them
+	losses      atomic.Int64 // messages that were reported as deleted
 }
 
 func newRemedyRig(t *testing.T, subscriptions map[string][]string) *remedyRig {
@@ -27,8 +27,8 @@ func newRemedyRig(t *testing.T, subscriptions map[string][]string) *remedyRig {
 	r.c = run(t, pocketmq.ClusterConfig{
 		Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, Topics: map[string]int{"T": 2, "U": 1}, Subscriptions: subscriptions,
 		OnEvent: func(e pocketmq.Event) {
-			if _, isLoss := e.(pocketmq.UnconsumedDeleted); isLoss {
-				r.losses.Add(1)
+			if lost, isLoss := e.(pocketmq.UnconsumedDeleted); isLoss {
+				r.losses.Add(lost.Messages)
 			}
 		},
 	})

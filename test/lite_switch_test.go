@@ -137,3 +137,26 @@ func TestASendWithoutALiteTopicIsRefusedOrKeptWhileItsLastReaderLeaves(t *testin
 		}
 	})
 }
+
+func TestWhatLiteConsumersHaveFinishedIsNoLossInTheParent(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		lite := pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}
+		require.NoError(t, r.start(lite).Close())
+		co := r.start(pocketmq.ConsumerConfig{Group: "G"})
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		require.NoError(t, r.send()) // without a lite topic, so the offsets in the parent stay
+
+		co = r.start(lite)
+		r.liteTopic = "a"
+		for range 5 {
+			require.NoError(t, r.send())
+		}
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{MaxAge: time.Minute}))
+		time.Sleep(3 * time.Minute)
+		require.EqualValues(t, 1, r.losses.Load())
+	})
+}

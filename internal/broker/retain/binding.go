@@ -59,11 +59,20 @@ func (p *Policy) HasBacklogOnlyInParent(group, parent string) bool {
 
 // IsOnlyInParent reports whether a group has not got a parent's message from a lite topic, and never would.
 func (p *Policy) IsOnlyInParent(group string, v message.View) bool {
-	name, _ := message.PropertyBytes(v.Properties(), lite.Property)
-	queue := lite.Queue(string(v.Topic()), string(name))
+	_, named := v.LightOffset(liteQueueOf(v))
+	return !named || !p.hasFinishedInLiteTopic(group, v) && p.hasLeftLiteTopic(v)
+}
+
+func (p *Policy) hasFinishedInLiteTopic(group string, v message.View) bool {
+	queue := liteQueueOf(v)
 	offset, named := v.LightOffset(queue)
 	committed, _ := p.Meta.Offsets.Query(group, queue, 0)
-	return !named || committed <= offset && p.hasLeftLiteTopic(v)
+	return named && offset < committed
+}
+
+func liteQueueOf(v message.View) string {
+	name, _ := message.PropertyBytes(v.Properties(), lite.Property)
+	return lite.Queue(string(v.Topic()), string(name))
 }
 
 // hasLeftLiteTopic reports whether a parent's message has a lite topic that no longer holds it.

@@ -78,7 +78,27 @@ func (p *Policy) lostBy(r reader, gone ranges) int64 {
 		return r.only.countIn(gone)
 	}
 	offsets, next := p.Pops.Outstanding(pop.Key{Group: r.finisher(), Topic: r.queue.Topic, Queue: r.queue.ID})
-	return selection{offsets, next}.countIn(gone)
+	unfinished := selection{offsets, next}
+	return unfinished.countIn(gone) - p.finishedInLiteTopics(r, gone, unfinished)
+}
+
+// finishedInLiteTopics counts the unfinished messages in some ranges of a bound group's parent that its lite consumers
+// have finished. Those may disconnect between the decision to remove such messages and its report.
+func (p *Policy) finishedInLiteTopics(r reader, gone ranges, unfinished selection) (n int64) {
+	if !p.Meta.KeepsUnconsumed() || !p.IsBound(r.group, r.queue.Topic) {
+		return 0
+	}
+	end := gone[len(gone)-1].Max
+	for v := range p.Storage.Messages(r.queue.Topic, r.queue.ID, gone[0].Min) {
+		offset := v.QueueOffset()
+		if offset >= end {
+			break
+		}
+		if gone.contains(offset) && unfinished.contains(offset) && p.hasFinishedInLiteTopic(r.group, v) {
+			n++
+		}
+	}
+	return n
 }
 
 // expectsAll reports whether every message that a reader has not finished is a loss. Only durable
