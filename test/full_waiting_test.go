@@ -24,11 +24,17 @@ func failUntil(due time.Time, got *inbox) func(context.Context, []*pocketmq.Mess
 	}
 }
 
-// passTwiceTheLimit expects no send to be refused.
-func passTwiceTheLimit(t *testing.T, send func() error) {
-	for range 2 * smallLimit / (32 << 10) {
+// passTwiceTheLimit expects no send to be refused. The power fails halfway, when the cleaner has moved what waits.
+func (r *remedyRig) passTwiceTheLimit(send func() error) {
+	const sends = 2 * smallLimit / (32 << 10)
+	for i := range sends {
+		if i == sends/2 {
+			require.NoError(r.t, r.c.PowerOff("broker-a", 0))
+			require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
+			time.Sleep(time.Minute) // the consumers reconnect
+		}
 		time.Sleep(time.Second)
-		require.NoError(t, send())
+		require.NoError(r.t, send())
 	}
 }
 
@@ -41,7 +47,7 @@ func TestAWaitingMessageOfABoundGroupKeepsOnlyItself(t *testing.T) {
 		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Handler: failUntil(time.Now().Add(time.Hour), &got)}
 		co := consumer(t, r.c, cfg)
 		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "a", Body: []byte("waits")})))
-		passTwiceTheLimit(t, r.send)
+		r.passTwiceTheLimit(r.send)
 		if returns {
 			require.NoError(t, co.Close())
 			cfg.Pop = false
@@ -63,7 +69,7 @@ func TestAWaitingMessageOfALightQueueKeepsOnlyItselfInItsParent(t *testing.T) {
 			Group: "G", Subscriptions: all(r.lightQueues...), LightParent: "T", Pop: true, Handler: failUntil(time.Now().Add(time.Hour), &got),
 		})
 		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LightQueues: r.lightQueues, Body: []byte("waits")})))
-		passTwiceTheLimit(t, r.send)
+		r.passTwiceTheLimit(r.send)
 		time.Sleep(time.Hour)
 		require.Equal(t, []string{"waits"}, got.bodies())
 	})
@@ -80,7 +86,7 @@ func TestAWaitingMessageOfACompactedTopicKeepsOnlyItself(t *testing.T) {
 		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("C"), Pop: true, Handler: failUntil(time.Now().Add(time.Hour), &got)})
 		require.NoError(t, write(0, []byte("waits")))
 		written := 0
-		passTwiceTheLimit(t, func() error {
+		r.passTwiceTheLimit(func() error {
 			written++
 			return write(written%5, make([]byte, 32<<10))
 		})
@@ -108,7 +114,7 @@ func TestAMessageThatNoLiteConsumerGetsKeepsOnlyItself(t *testing.T) {
 		require.NoError(t, co.Close())
 
 		co = r.start(lite)
-		passTwiceTheLimit(t, r.send)
+		r.passTwiceTheLimit(r.send)
 		r.liteTopic = ""
 		require.ErrorContains(t, r.fill(), "consume them without LiteTopics")
 		require.NoError(t, co.Close())
@@ -117,5 +123,26 @@ func TestAMessageThatNoLiteConsumerGetsKeepsOnlyItself(t *testing.T) {
 		require.Equal(t, []string{"waits"}, got.bodies())
 		r.requireRoom()
 		require.Zero(t, r.losses.Load())
+	})
+}
+
+// The formula is that of docs/retention.md, "A full broker".
+func TestABatchOfTheAdvisedSizeLeavesRoomWhileItsRetriesWait(t *testing.T) {
+	eachInBubble(t, map[string]int{"3 groups": 3, "8 groups": 8}, func(t *testing.T, groups int) {
+		const extraBytes = 500
+		r := newRemedyRig(t, nil)
+		for i := range groups {
+			handler := failUntil(time.Now().Add(time.Hour), new(inbox))
+			consumer(t, r.c, pocketmq.ConsumerConfig{Group: fmt.Sprintf("group-%014d", i), Subscriptions: all("T"), Handler: handler})
+		}
+		factor := 10 + 2*(groups-3)
+		var batch []*pocketmq.Message
+		for range smallLimit / factor / (len("waits") + extraBytes + len(errTrial.Error())) {
+			batch = append(batch, text("T", "waits"))
+		}
+		require.NoError(t, second(r.p.SendBatch(t.Context(), batch)))
+		time.Sleep(time.Minute)
+		require.EqualValues(t, groups*len(batch), r.c.Master("broker-a").Status().PendingTimers)
+		require.NoError(t, r.send())
 	})
 }
