@@ -1,7 +1,6 @@
 package litetopics
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -45,21 +44,29 @@ func (s *Service) PrepareBinding(ctx context.Context, group, parent string) (don
 	return s.beginBinding(ctx, group, parent)
 }
 
-// beginBinding follows checkBinding, and repeats it for the sends that it may have missed.
-func (s *Service) beginBinding(ctx context.Context, group, parent string) (done func(), err error) {
+// beginBinding follows checkBinding. Unless it fails, the caller calls done after the binding.
+func (s *Service) beginBinding(ctx context.Context, group, parent string) (done func(), _ error) {
 	done = func() {}
 	if s.Meta.Durable() && parent != "" && !s.IsBound(group, parent) {
 		done = s.leavers.add(group, parent)
-		if s.skipsUnnamed(parent, s.leavers.of(parent)...) {
-			err = cmp.Or(s.Replica.AwaitDispatched(ctx), s.checkBinding(ctx, group, parent))
+		if err := s.recheckBinding(ctx, group, parent); err != nil {
+			done()
+			return nil, err
 		}
-	}
-	if err != nil {
-		done()
-		return nil, err
 	}
 	s.ReportBinding(group, parent)
 	return done, nil
+}
+
+// recheckBinding repeats checkBinding for the sends that it may have missed.
+func (s *Service) recheckBinding(ctx context.Context, group, parent string) error {
+	if !s.skipsUnnamed(parent, s.leavers.of(parent)...) {
+		return nil
+	}
+	if err := s.Replica.AwaitDispatched(ctx); err != nil {
+		return err
+	}
+	return s.checkBinding(ctx, group, parent)
 }
 
 func (s *Service) checkBinding(ctx context.Context, group, parent string) (err error) {
@@ -132,7 +139,8 @@ func (s *Service) hasStored(group, parent string, matches func(message.View) boo
 		end, popped := s.Pops.Sparse(pop.Key{Group: group, Topic: parent, Queue: id}, committed)
 		for v := range s.Storage.Messages(parent, id, committed) {
 			_, waits := slices.BinarySearch(popped, v.QueueOffset())
-			if (waits || v.QueueOffset() >= end) && matches(v) {
+			isUnfinished := waits || v.QueueOffset() >= end
+			if isUnfinished && matches(v) {
 				return true
 			}
 		}

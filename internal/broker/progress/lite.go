@@ -48,7 +48,7 @@ func (t *Tracker) startInParent(group, topic string) {
 	}
 	for id := range t.Meta.BacklogQueues(topic) {
 		first := metadata.Offset{Group: group, Topic: topic, Queue: id, Offset: t.Storage.Store().MinOffset(topic, id)}
-		_, _ = t.Meta.Advance(first) // the next pull repeats it
+		_, _ = t.Meta.Advance(first) // a queue without an offset starts there too
 	}
 }
 

@@ -187,6 +187,7 @@ func (s *lightScanner) keeps(m keptMessage) bool {
 	return len(m.copies) == 0 || slices.ContainsFunc(m.copies, func(c lightCopy) bool {
 		deleted := c.offset >= s.store.NextOffset(c.queue, 0)
 		unfinished, hasReader := s.unfinished[c.queue]
-		return !deleted && c.offset >= s.store.MinOffset(c.queue, 0) && (!hasReader || unfinished.contains(c.offset))
+		isFinished := hasReader && !unfinished.contains(c.offset)
+		return !deleted && !isFinished && c.offset >= s.store.MinOffset(c.queue, 0)
 	})
 }
