@@ -56,7 +56,7 @@ type UpdateConsumerOffsetRequest struct {
 	Epoch   int64 // the PullMessageResponse.Epoch of Offset; 0 = unknown
 	// Incarnation is the PullMessageResponse.Incarnation of Offset; "" = unknown.
 	Incarnation string
-	// Window is set by a consumer that gives up the queue. RocketMQ's broker ignores it.
+	// Window is set by a consumer that gives up the queue, or whose first message is slow. RocketMQ's broker ignores it.
 	Window *Window
 	// Replay is set by a consumer that has chosen its offset. The consumer group then reads every
 	// message from Offset on, also those that it has finished with POP or in a Window.

@@ -15,6 +15,12 @@ import (
 
 // leaveWindow closes a consumer on pulls that has finished b and c, but not a.
 func (r *trial) leaveWindow() {
+	r.beginSlowMessage()
+	r.close()
+}
+
+// beginSlowMessage starts a consumer that finishes b and c while it works on a.
+func (r *trial) beginSlowMessage() {
 	r.start(func(ctx context.Context, body string) error {
 		if body == "a" {
 			return succeedAfter(time.Hour)(ctx, body)
@@ -23,7 +29,6 @@ func (r *trial) leaveWindow() {
 	})
 	r.send("a", "b", "c")
 	time.Sleep(time.Second)
-	r.close()
 }
 
 func (r *trial) commit(offset int64, w *protocol.Window) error {
@@ -156,4 +161,85 @@ func TestWindowOfAClosedConsumer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// crash ends the consumers without a last commit.
+func (r *trial) crash() {
+	refusal := r.c.Inject(pocketmq.Fault{Code: protocol.CodeUpdateConsumerOffset, Err: errTrial})
+	defer refusal.Remove()
+	for _, m := range r.members {
+		ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
+		_ = m.shutdown(ctx) // it reports the refusal
+		cancel()
+	}
+	r.members = nil
+}
+
+func TestWindowOfASlowMessage(t *testing.T) {
+	t.Parallel()
+	const reportTime = 15 * time.Second
+	onlyA := map[string][]int{"a": {0, 0}, "b": {0}, "c": {0}}
+	for name, tc := range map[string]struct {
+		groups []pocketmq.BrokerGroup
+		during func(*trial)
+		want   map[string][]int
+	}{
+		"survives its consumer": {want: onlyA, during: func(*trial) {}},
+		"is stored once": {want: onlyA, during: func(r *trial) {
+			written := r.c.Master("broker-a").Status().WrittenPosition
+			time.Sleep(reportTime)
+			assert.Equal(r.t, written, r.c.Master("broker-a").Status().WrittenPosition)
+		}},
+		"grows": {want: map[string][]int{"a": {0, 0}, "b": {0}, "c": {0}, "d": {0}}, during: func(r *trial) {
+			r.send("d")
+			time.Sleep(reportTime)
+		}},
+		"survives a failover": {want: onlyA, groups: trio(), during: func(r *trial) {
+			require.NoError(r.t, r.c.Kill("broker-a", masterOf(r.c)))
+			time.Sleep(time.Minute)
+		}},
+		"is not undone by a report that a reset overtakes": {
+			want: map[string][]int{"a": {0, 0, 0}, "b": {0, 0}, "c": {0, 0}},
+			during: func(r *trial) {
+				delay := r.c.Inject(pocketmq.Fault{Code: protocol.CodeUpdateConsumerOffset, Topic: "T", Times: 1, Delay: time.Second})
+				require.NoError(r.t, delay.Wait(r.t.Context(), 1))
+				require.NoError(r.t, r.c.Admin().SetOffset(r.t.Context(), "G", trialQueue, 0))
+				time.Sleep(reportTime)
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: tc.groups})
+				r := &trial{t: t, way: pushPull, tries: map[string][]int{}, c: c}
+				defer r.close()
+				if tc.groups != nil {
+					awaitGroup(t, r.c)
+				}
+				r.beginSlowMessage()
+				time.Sleep(reportTime)
+				tc.during(r)
+				r.crash()
+				r.start(succeedAtOnce)
+				r.expect(15*time.Second, tc.want)
+			})
+		})
+	}
+}
+
+func TestWindowOfASlowMessageAddsNoAttempt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := &trial{t: t, way: pushPull, tries: map[string][]int{}, c: run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})}
+		defer r.close()
+		r.c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Times: 1, Delay: 2 * time.Second})
+		r.start(func(_ context.Context, body string) error {
+			if body == "a" && len(r.triesSoFar()["a"]) == 1 {
+				time.Sleep(14 * time.Second) // a report overlaps its send-back
+				return errTrial
+			}
+			return nil
+		})
+		r.send("a", "b")
+		r.expect(time.Minute, map[string][]int{"a": {0, 1}, "b": {0}})
+	})
 }

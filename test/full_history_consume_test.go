@@ -77,7 +77,16 @@ func (h *fullHistory) consumerConfig(g *fullGroup) pocketmq.ConsumerConfig {
 		Pop:        g.runsAs == popReader || g.runsAs == orderlyPopReader || g.runsAs == lightPopReader,
 		Orderly:    g.runsAs.blocksQueue(),
 		LiteTopics: g.runsAs == liteReader,
-		Handler:    pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error { return h.handle(g, m) }),
+		Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+			for h.isSlow(g, m) {
+				select {
+				case <-time.After(time.Second):
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			}
+			return h.handle(g, m)
+		}),
 	}
 	if g.kind.route() == lightRoute {
 		cfg.LightParent = "T"
@@ -202,6 +211,12 @@ func (h *fullHistory) endFailures() {
 	for i := range h.messages {
 		h.messages[i].failure = ""
 	}
+}
+
+func (h *fullHistory) isSlow(g *fullGroup, msg *pocketmq.MessageExt) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.messages[msg.Flag].failure == slowSuccess && !g.runsAs.blocksQueue()
 }
 
 func (h *fullHistory) handle(g *fullGroup, msg *pocketmq.MessageExt) error {

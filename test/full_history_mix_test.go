@@ -63,6 +63,7 @@ const (
 	plainFailure      handlerFailure = "error"
 	retryInFailure    handlerFailure = "RetryIn"
 	deadLetterFailure handlerFailure = "DeadLetter"
+	slowSuccess       handlerFailure = "no result" // the handler returns once the failures end
 )
 
 // fullFault is a kind of operation that a seed may leave out.

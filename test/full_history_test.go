@@ -482,7 +482,7 @@ func (h *fullHistory) passWaitingMessages() {
 	h.awaitRoom(time.Now().Add(refillTime))
 	h.setDecides(false)
 	waiting := someOf(h.rng, 4, atOnce, atOnce, afterLevel, afterTimer, inOpenTransaction)
-	failure := pick(h.rng, []handlerFailure{plainFailure, plainFailure, retryInFailure})
+	failure := pick(h.rng, []handlerFailure{plainFailure, plainFailure, retryInFailure, slowSuccess, slowSuccess})
 	h.rec.Op("send past waiting messages: %q; one that is visible at once gets %s", waiting, failure)
 	for _, timing := range waiting {
 		m := fullMessage{size: 100, route: h.mix.Routes[0], timing: timing, waitsLong: true}

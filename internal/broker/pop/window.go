@@ -10,9 +10,9 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// A consumer that gives up a pulled queue commits its window. The window becomes the state of the
-// queue, as if its unfinished messages had been popped and had expired. The next consumer thus
-// gets only those, with their failures, whether it pulls or pops.
+// A consumer commits the window of a pulled queue when it gives that up, and while its first message
+// is slow. The window becomes the state of the queue, as if its unfinished messages had been popped and
+// had expired. The broker thus keeps only those, and the next consumer gets only those, whether it pulls or pops.
 
 // windowTimeout limits how long a commit waits for the record of its window.
 const windowTimeout = time.Second
@@ -72,19 +72,21 @@ func (s *Service) KeepWindow(ctx context.Context, q *protocol.UpdateConsumerOffs
 }
 
 // windowChanges merges a window that starts at an offset into the state of a queue. It returns no
-// change if the group reads the state's messages again, or if the window is of a deleted topic.
+// change if the group reads the state's messages again, if the window is of a deleted topic, or if the state has it already.
 func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change, error) {
-	topic, applies := s.Log.Meta.Topics.Get(k.Topic)
-	if first, err := s.reread(k, entry{offset: from}); first == nil || first.Position() != w.Position {
+	topic, hasTopic := s.Log.Meta.Topics.Get(k.Topic)
+	applies := hasTopic && !s.Log.Meta.Offsets.ResetWaits(k.Group, k.Topic, k.Queue) // a reset may have followed the commit
+	if v, err := s.reread(k, entry{offset: from}); v == nil || v.Position() != w.Position {
 		return nil, err
 	}
 	now := time.Now().UnixMilli()
 	c := change{Key: k, next: w.End, attempt: neverPopped, floor: from}
-	next := int64(0)
+	var next, first int64
 	open := make(map[int64]entry)
 	s.State.view(k, func(q *queue) {
 		applies = applies && (from >= q.next || from >= q.committed() && !q.replayed)
 		next, c.next, c.attempt = q.next, max(q.next, w.End), q.attempt
+		first = q.committed()
 		for e := range q.all() {
 			if _, unfinished := w.Unfinished[e.offset]; unfinished {
 				open[e.offset] = e
@@ -97,6 +99,7 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 		return nil, nil
 	}
 	st := s.Log.Storage.Store()
+	isNews := c.next > next || from > first || len(c.closed) > 0
 	for _, offset := range slices.Sorted(maps.Keys(w.Unfinished)) {
 		e, known := open[offset]
 		if offset < next && (!known || e.deadline > now && c.attempt != neverPopped) { // a member that pops has finished it, or has it
@@ -110,9 +113,13 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 		if v != nil {
 			failures := max(e.failures(now), w.Unfinished[offset]-v.ReconsumeTimes())
 			deadline := min(max(now, w.Due[offset].UnixMilli()), now+protocol.MaxRetryWait.Milliseconds())
+			isNews = isNews || failures != e.deliveries || deadline > now || e.deadline > now || e.final()
 			c.leased = append(c.leased, entry{offset: offset, pin: pinOf(st, st.Positions().Min, k, v),
 				popTime: e.popTime, deadline: deadline, deliveries: failures, changed: deadline > now})
 		}
+	}
+	if !isNews {
+		return nil, nil
 	}
 	c.pinCompacted(topic, 0)
 	return []change{c}, nil

@@ -57,7 +57,7 @@ func (cm *committer) loop() {
 		now := time.Now()
 		for _, h := range cm.table.held {
 			switch {
-			case h.commitLocked() == h.committed && !h.poll.announces() && !h.wait.unsaved && cm.local == nil: // a local commit also saves a new epoch
+			case !cm.isDueLocked(h, now):
 				h.noTopic, h.noTopicLogged = false, false // a pull may have carried it
 			case cm.locks.ownsLocked(h, now):
 				queues = append(queues, h)
@@ -69,6 +69,13 @@ func (cm *committer) loop() {
 			cm.warn(cm.unlogged(failed))
 		}
 	})
+}
+
+// isDueLocked reports whether the periodic commit has anything to store for h.
+func (cm *committer) isDueLocked(h *heldQueue, now time.Time) bool {
+	savesEpoch := cm.local != nil
+	changesWindow := h.wait.unsaved || h.report == reportOutdated || cm.reportLocked(h, now) != nil
+	return h.commitLocked() != h.committed || h.poll.announces() || savesEpoch || changesWindow
 }
 
 // unlogged removes the queues whose missing topic has already been logged. A deleted topic may
@@ -325,15 +332,19 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	known := q.Offset == h.committed
 	q.Incarnation = h.incarnation
 	q.Window = h.window
-	q.Replay = h.poll.sought
+	withdraws := h.report == reportOutdated
+	q.Replay = h.poll.sought || withdraws
 	seeks := h.seeks
 	announces := h.poll.announces()
 	wait := h.wait
 	if wait.unsaved && !h.pq.gone {
 		q.Window = h.windowLocked()
+	} else if report := cm.reportLocked(h, time.Now()); report != nil {
+		q.Window = report
+		h.report = reported
 	}
 	cm.table.mu.Unlock()
-	sends := !known || q.Window != nil || announces
+	sends := !known || q.Window != nil || announces || withdraws
 	if sends {
 		if !cm.locks.owns(h) { // it could overwrite another member's offset
 			return fmt.Errorf("offset of %v not committed: %w", h.queue, errNotLocked)
@@ -358,6 +369,9 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	h.poll.announced = h.poll.announced || announces && seeks == h.seeks
 	if h.wait == wait {
 		h.wait.unsaved = false
+	}
+	if withdraws {
+		h.report = notReported
 	}
 	if h.window == q.Window {
 		h.window = nil

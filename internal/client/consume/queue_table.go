@@ -75,6 +75,7 @@ type heldQueue struct {
 	incarnation    string             // of the queue in which its offsets count; "" = unknown
 	offsetFromSeek bool               // the next pull's offset is from a seek, and so of the broker's present queue
 	window         *protocol.Window   // of a dropped queue, until it is committed
+	report         reportState
 	outcomes       waitingOutcomes
 	flow
 	running        int           // handler calls

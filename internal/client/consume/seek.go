@@ -60,7 +60,7 @@ func (pl *puller) seek(q message.Queue, offset int64, commit, own bool) bool {
 		pl.table.mu.Unlock()
 		return false
 	}
-	pl.table.cachedBytes -= h.pq.reset(offset)
+	pl.table.cachedBytes -= h.resetLocked(offset)
 	pl.redelivery.forgetLocked(h)
 	cancelPull := h.moveLocked(offset, commit)
 	h.poll.sought = own
@@ -123,7 +123,7 @@ func (pl *puller) offsetMoved(ctx context.Context, h *heldQueue, offset int64, r
 	pl.logMove(h.queue, offset, resp)
 	pl.table.mu.Lock()
 	if wasReset(offset, resp) {
-		pl.table.cachedBytes -= h.pq.reset(next)
+		pl.table.cachedBytes -= h.resetLocked(next)
 		pl.redelivery.forgetLocked(h)
 	} else {
 		pl.table.cachedBytes -= h.pq.unread(next)

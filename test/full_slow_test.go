@@ -1,0 +1,57 @@
+package pocketmq_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// runUntil returns a handler that works on the message "slow" for some time.
+func runUntil(end time.Time, got *inbox) func(context.Context, []*pocketmq.MessageExt) error {
+	return func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+		if string(msgs[0].Body) != "slow" {
+			return nil
+		}
+		select {
+		case <-time.After(time.Until(end)):
+			return got.handler("c")(ctx, msgs)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func TestASlowHandlerKeepsOnlyItsMessage(t *testing.T) {
+	eachInBubble(t, map[string]func(*remedyRig, *pocketmq.ConsumerConfig){
+		"plain": func(*remedyRig, *pocketmq.ConsumerConfig) {},
+		"the others are filtered out": func(_ *remedyRig, cfg *pocketmq.ConsumerConfig) {
+			cfg.Subscriptions = map[string]pocketmq.Filter{"T": pocketmq.Tags("job")}
+		},
+		"lite topic": func(r *remedyRig, _ *pocketmq.ConsumerConfig) { r.liteTopic = "a" },
+		"light queue": func(r *remedyRig, cfg *pocketmq.ConsumerConfig) {
+			r.lightQueues = []string{"%LMQ%a"}
+			cfg.Subscriptions = all(r.lightQueues...)
+			cfg.LightParent = "T"
+		},
+	}, func(t *testing.T, configure func(*remedyRig, *pocketmq.ConsumerConfig)) {
+		r := newRemedyRig(t, nil)
+		var got inbox
+		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: runUntil(time.Now().Add(10*time.Minute), &got)}
+		configure(r, &cfg)
+		co := consumer(t, r.c, cfg)
+		slow := &pocketmq.Message{Topic: "T", Tag: "job", LiteTopic: r.liteTopic, LightQueues: r.lightQueues, Body: []byte("slow")}
+		require.NoError(t, second(r.p.Send(t.Context(), slow)))
+		r.passTwiceTheLimit(r.send)
+
+		require.NoError(t, co.Close())
+		consumer(t, r.c, cfg)
+		time.Sleep(10 * time.Minute)
+		require.Equal(t, []string{"slow"}, got.bodies())
+		require.Empty(t, r.c.Master("broker-a").Status().Kept)
+		require.Zero(t, r.losses.Load())
+	})
+}
