@@ -37,6 +37,9 @@ const (
 	// files, their replacement and reserve, and three for the state of its pops in the log and the snapshots.
 	offsetPlaces = 8
 	offsetBytes  = 32
+	// The first subscription of a light queue adds its name and record to an owner's file, its backup and its replacement.
+	subscriptionPlaces = 3
+	subscriptionBytes  = 130
 )
 
 // cost is the space that a batch needs.
@@ -136,8 +139,13 @@ func (c *Config) lightCostOf(record message.View) int64 {
 // lightCost returns what some light queues add to a copy that they share, and to the files that list it.
 func (c *Config) lightCost(names []byte) (total int64) {
 	for name := range bytes.SplitSeq(names, []byte{','}) {
-		if len(name) > 0 {
-			total += int64(lightOffsetsRoom(1)) + sharedCopyBytes + c.sweepOf(len(name)).total() + queueBytes(len(name), 1)
+		if len(name) == 0 {
+			continue
+		}
+		total += int64(lightOffsetsRoom(1)) + sharedCopyBytes + c.sweepOf(len(name)).total()
+		total += 2 * queueBytes(len(name), 1) // in the checkpoint, and in the file that replaces that
+		if c.keeps() && !lite.IsQueue(string(name)) { // a survey finds it in Rule.PendingBytes, if the queue has none
+			total += subscriptionPlaces * int64(subscriptionBytes+len(name))
 		}
 	}
 	return total + readerCost(names)
