@@ -25,6 +25,32 @@ func runUntil(end time.Time, got *inbox) func(context.Context, []*pocketmq.Messa
 	}
 }
 
+// The cleaner gives a message that only light queues keep a new position.
+func TestASlowHandlerOfAMovedLightMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		r.lightQueues = []string{"%LMQ%a"}
+		r.start(pocketmq.ConsumerConfig{Group: "parent"})
+		var got inbox
+		work := runUntil(time.Now().Add(10*time.Minute), &got)
+		consumer(t, r.c, pocketmq.ConsumerConfig{
+			Group: "G", Subscriptions: all(r.lightQueues...), LightParent: "T",
+			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+				err := work(ctx, msgs)
+				if string(msgs[0].Body) == "slow" && msgs[0].ReconsumeTimes == 0 {
+					return errTrial
+				}
+				return err
+			},
+		})
+		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LightQueues: r.lightQueues, Body: []byte("slow")})))
+		r.passTwiceTheLimit(r.send)
+		time.Sleep(10 * time.Minute)
+		require.Equal(t, []string{"slow", "slow"}, got.bodies(), "it fails once")
+		require.Empty(t, r.c.Master("broker-a").Status().Kept)
+	})
+}
+
 func TestASlowHandlerKeepsOnlyItsMessage(t *testing.T) {
 	eachInBubble(t, map[string]func(*remedyRig, *pocketmq.ConsumerConfig){
 		"plain": func(*remedyRig, *pocketmq.ConsumerConfig) {},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -71,12 +72,22 @@ func (s *Service) KeepWindow(ctx context.Context, q *protocol.UpdateConsumerOffs
 	}
 }
 
-// windowChanges merges a window that starts at an offset into the state of a queue. It returns no
-// change if the group reads the state's messages again, if the window is of a deleted topic, or if the state has it already.
+// hadPosition reports whether a consumer may have read a message at a position, and not one of a deleted
+// queue with the same name. A message that only light queues keep gets a new position with each move.
+func (s *Service) hadPosition(v message.View, position int64) bool {
+	if position >= v.Position() {
+		return position == v.Position()
+	}
+	first, err := s.Log.Storage.Store().FirstPosition(v.Position())
+	return err == nil && first <= position
+}
+
+// windowChanges merges a window that starts at an offset into the state of a queue. It returns no change if the
+// group reads the state's messages again, if the window is of a deleted topic, or if the state has it already.
 func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change, error) {
 	topic, hasTopic := s.Log.Meta.Topics.Get(k.Topic)
 	applies := hasTopic && !s.Log.Meta.Offsets.ResetWaits(k.Group, k.Topic, k.Queue) // a reset may have followed the commit
-	if v, err := s.reread(k, entry{offset: from}); v == nil || v.Position() != w.Position {
+	if v, err := s.reread(k, entry{offset: from}); v == nil || !s.hadPosition(v, w.Position) {
 		return nil, err
 	}
 	now := time.Now().UnixMilli()
