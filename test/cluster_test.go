@@ -693,8 +693,8 @@ func TestStatusAndGroupValues(t *testing.T) {
 		assert.Equal(t, pocketmq.ConsumerStatus{Received: 5, Consumed: 3, Failed: 1, SentBack: 1, Running: 1}, co.Status())
 		assert.Equal(t, pocketmq.ProducerStatus{Sent: 7, Failed: 1}, p.Status())
 		st := b.Status()
-		assert.Equal(t, int64(8), st.WrittenPosition, "the failed one twice")
-		assert.Equal(t, int64(8), st.DispatchedPosition)
+		assert.Equal(t, int64(9), st.WrittenPosition, "the failed one twice, and the window of the slow one")
+		assert.Equal(t, int64(9), st.DispatchedPosition)
 		assert.Equal(t, int64(1), st.MinPosition)
 		assert.Equal(t, 4, st.HeldPulls, "one per queue, that of the retry topic included")
 		assert.GreaterOrEqual(t, st.Connections, 2)
@@ -710,7 +710,7 @@ func TestStatusAndGroupValues(t *testing.T) {
 		assert.NotEmpty(t, m.Addr)
 		assert.Equal(t, []pocketmq.MessageQueue{queue("T", "broker-a", 0), queue("T", "broker-a", 1), queue("U", "broker-a", 0)}, m.Assigned)
 		assert.Equal(t, []pocketmq.QueueLag{
-			{Queue: queue("T", "broker-a", 0), Committed: 1, Max: 3, Lag: 2, Pulled: 2, LastConsumed: time.UnixMilli(started.UnixMilli())},
+			{Queue: queue("T", "broker-a", 0), Committed: 1, Max: 3, Lag: 1, Pulled: 1, LastConsumed: time.UnixMilli(started.UnixMilli())},
 			{Queue: queue("T", "broker-a", 1), Committed: 0, Max: 0, Lag: 0},
 			{Queue: queue("U", "broker-a", 0), Committed: 4, Max: 4, Lag: 0, LastConsumed: time.UnixMilli(started.UnixMilli())},
 		}, g.Queues, "what a filter leaves out counts as consumed")

@@ -81,3 +81,64 @@ func TestASlowHandlerKeepsOnlyItsMessage(t *testing.T) {
 		require.Zero(t, r.losses.Load())
 	})
 }
+
+func TestASlowHandlerDoesNotStopAQueueThatReturns(t *testing.T) {
+	type absence func(r *remedyRig, cfg pocketmq.ConsumerConfig) (end func())
+	otherMember := func(r *remedyRig, cfg pocketmq.ConsumerConfig) func() {
+		cfg.InstanceName = "a" // it gets queue 0
+		co := consumer(r.t, r.c, cfg)
+		return func() { require.NoError(r.t, co.Close()) }
+	}
+	otherMode := func(r *remedyRig, _ pocketmq.ConsumerConfig) func() {
+		set := func(pop bool) {
+			require.NoError(r.t, r.c.Admin().SetConsumeMode(r.t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: pop}))
+		}
+		set(true)
+		return func() { set(false) }
+	}
+	closedTopic := func(r *remedyRig, _ pocketmq.ConsumerConfig) func() {
+		set := func(perm pocketmq.Perm) {
+			require.NoError(r.t, r.c.Admin().UpdateTopic(r.t.Context(), "T", pocketmq.TopicUpdate{Perm: perm}))
+		}
+		set(pocketmq.PermWrite)
+		return func() { set(pocketmq.PermWrite | pocketmq.PermRead) }
+	}
+	type scenario struct {
+		cfg   pocketmq.ConsumerConfig
+		begin absence
+	}
+	eachInBubble(t, map[string]scenario{
+		"another member":            {begin: otherMember},
+		"another mode":              {pocketmq.ConsumerConfig{BrokerAssignment: true}, otherMode},
+		"closed topic":              {begin: closedTopic},
+		"closed topic, Pop":         {pocketmq.ConsumerConfig{Pop: true}, closedTopic},
+		"closed topic, lite topics": {pocketmq.ConsumerConfig{LiteTopics: true}, closedTopic},
+	}, func(t *testing.T, s scenario) {
+		r := newRemedyRig(t, nil)
+		var got inbox
+		cfg := s.cfg
+		cfg.Group = "G"
+		cfg.InstanceName = "b"
+		cfg.Subscriptions = all("T")
+		cfg.Handler = runUntil(time.Now().Add(10*time.Minute), &got)
+		consumer(t, r.c, cfg)
+		slow := text("T", "slow")
+		if cfg.LiteTopics {
+			slow.LiteTopic = "slow"
+			r.liteTopic = "fast"
+			require.NoError(t, second(r.p.Send(t.Context(), slow)))
+		} else {
+			require.NoError(t, second(r.p.SendTo(t.Context(), queue("T", "broker-a", 0), slow)))
+		}
+		time.Sleep(10 * time.Second)
+		end := s.begin(r, cfg)
+		time.Sleep(time.Minute)
+		end()
+		time.Sleep(time.Minute)
+
+		r.passTwiceTheLimit(r.send)
+		time.Sleep(10 * time.Minute)
+		require.Contains(t, got.bodies(), "slow")
+		require.Empty(t, r.c.Master("broker-a").Status().Kept)
+	})
+}

@@ -45,8 +45,8 @@
 //     not. That holds for a dead letter after any refusal, and lasts while the member has the message.
 //   - Deliveries are numbered, so a handler that returns after its timeout cannot finish a later
 //     delivery of the message.
-//   - A queue is not taken again while its old handlers run. A queue that is taken again queries
-//     its offset and keeps no earlier state.
+//   - An orderly queue on pulls is not taken again while its old handler runs. Other queues are, so a
+//     slow handler does not stop them. A queue that is taken again queries its offset and keeps no earlier state.
 //   - A reassigned orderly queue is committed after its handler has returned, and only then
 //     unlocked. If Close gives up on the handler, the lock is left to expire.
 //   - A broker that has missed a new version of a subscription refuses the pull, and is sent

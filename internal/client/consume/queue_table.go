@@ -27,7 +27,7 @@ type queueTable struct {
 	byTopic     map[string]map[message.Queue]*heldQueue
 	changes     uint64                       // counts the changes of held
 	leaving     map[*heldQueue]bool          // dropped, but not yet committed or unlocked
-	draining    map[message.Queue]*heldQueue // dropped, but handlers still run
+	draining    map[message.Queue]*heldQueue // dropped, but an orderly handler still runs
 	retiring    map[string]int               // by topic: Unsubscribe calls that wait for handlers
 	cachedBytes int64
 

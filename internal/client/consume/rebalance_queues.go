@@ -160,7 +160,8 @@ func (rb *rebalancer) drop(queues []message.Queue, stuck bool) []failedCommit {
 		}
 		rb.commits.dropLocked(h)
 		rb.redelivery.forgetLocked(h)
-		if h.running > 0 {
+		keepsOrder := rb.cfg.Orderly && h.pop == nil // the broker keeps that of a popped queue
+		if h.running > 0 && keepsOrder {
 			rb.table.draining[q] = h
 		}
 	}

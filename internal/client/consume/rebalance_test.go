@@ -292,15 +292,14 @@ func TestTopicWithoutARouteIsConsumedFromItsFirstMessageOnceItHasOne(t *testing.
 	})
 }
 
-func TestReturningQueueWaitsForItsOldHandlers(t *testing.T) {
+func TestReturningQueueDoesNotWaitForItsOldHandlers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 1)
 		q := queueOf("a", 0)
 		w.send(q, "slow")
 		in := &inbox{work: 10 * time.Second}
-		seen := new(changes)
-		e, _ := w.member("c2", in, func(c *Config) { c.OnRebalanced = seen.add })
+		e, _ := w.member("c2", in, nil)
 		start(t, e)
 		time.Sleep(time.Second)
 		other, _ := w.member("c1", &inbox{work: time.Hour}, nil) // takes the queue, does not finish
@@ -309,18 +308,12 @@ func TestReturningQueueWaitsForItsOldHandlers(t *testing.T) {
 		assert.Empty(t, e.Assignment())
 		require.NoError(t, other.Close())
 		synctest.Wait()
-		assert.Empty(t, e.Assignment(), "the old handler still runs")
-		assert.Equal(t, 1, e.Status().Running)
-		time.Sleep(9*time.Second - 1)
-		synctest.Wait()
-		assert.Empty(t, e.Assignment())
-		time.Sleep(time.Nanosecond)
-		synctest.Wait()
-		assert.Equal(t, []message.Queue{q}, e.Assignment(), "taken in the instant the handler returned")
-		assert.Equal(t, "retry", seen.last().Reason)
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
-		assert.Len(t, in.all(), 2, "what finished after the drop did not count")
+		assert.Equal(t, []message.Queue{q}, e.Assignment())
+		assert.Equal(t, 2, e.Status().Running, "the old handler still runs")
+		time.Sleep(9500 * time.Millisecond)
+		assert.Zero(t, e.Status().Consumed, "what finished after the drop does not count")
+		time.Sleep(time.Second)
+		assert.EqualValues(t, 1, e.Status().Consumed)
 	})
 }
 
