@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
@@ -150,14 +151,15 @@ func TestAFullBrokerCountsTheLightQueuesOfDiscardedTransactions(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newUnreadRig(t)
 		unknown := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
-		const queues = 700
+		const queues = 400
 		for range 5 {
 			require.NoError(t, second(r.p.SendInTransaction(t.Context(), withBody(pocketmq.Message{LightQueues: inboxNames(0, queues)}), unknown)))
 		}
 		time.Sleep(20 * time.Minute)
 		refusal := r.refusal(unreadBody, func(int) pocketmq.Message { return pocketmq.Message{} })
 		assert.Contains(t, refusal, "5 discarded transactions in topic "+message.DiscardedTransactionTopic)
-		assert.InEpsilon(t, 5*(unreadBody+queues*retain.NameBytes)>>10, offeredKiB(t, refusal), 0.1)
+		perQueue := retain.NameBytes + metadata.SubscriptionBytes(inboxNames(0, 1)[0])
+		assert.InEpsilon(t, 5*(unreadBody+queues*perQueue)>>10, offeredKiB(t, refusal), 0.1)
 	})
 }
 

@@ -2,7 +2,9 @@ package retain
 
 import (
 	"bytes"
+	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
@@ -23,16 +25,22 @@ const furtherReaderBytes = 400
 
 // PendingBytes returns what a record takes that has yet to enter the queues of a topic.
 func PendingBytes(v message.View, topic string) int64 {
-	return int64(len(v)) + futureQueues(v, topic)*NameBytes
+	return int64(len(v)) + futureQueueBytes(v, topic)
 }
 
-// futureQueues returns the number of light queues and lite topics that a record for a topic has yet to enter.
+// futureQueueBytes returns the cost of the light queues and lite topics that a record for a topic has yet to enter.
 // A retry or a dead letter enters none, unless it is a discarded transaction, which can be resumed.
-func futureQueues(v message.View, topic string) int64 {
+func futureQueueBytes(v message.View, topic string) (total int64) {
 	if _, isDiscarded := discarded.Of(v); message.HoldsCopies(topic) && !isDiscarded {
 		return 0
 	}
-	return lightQueueCount(v)
+	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+	for name := range strings.SplitSeq(string(names), ",") {
+		if isPlainLightQueue(name) {
+			total += metadata.SubscriptionBytes(name)
+		}
+	}
+	return total + lightQueueCount(v)*NameBytes
 }
 
 func lightQueueCount(v message.View) int64 {
@@ -54,7 +62,7 @@ func (p *Policy) backlogBytes(r reader, n int64) int64 {
 		return size + n*entryBytes + NameBytes + furtherReaderBytes
 	case message.HoldsCopies(topic):
 		if v, ok := p.firstKept(r); ok {
-			return size + n*futureQueues(v, topic)*NameBytes
+			return size + n*futureQueueBytes(v, topic)
 		}
 	}
 	return size
