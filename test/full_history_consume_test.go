@@ -124,6 +124,19 @@ func (h *fullHistory) toggleGroup() {
 	}
 }
 
+// visitGroups gives each group a second member for a moment, so that queues leave their consumer and return.
+func (h *fullHistory) visitGroups() {
+	h.rec.Op("a second member joins and leaves each group")
+	for _, g := range h.groups {
+		cfg := h.consumerConfig(g)
+		cfg.InstanceName = pick(h.rng, []string{"!first", "~last"})
+		co := consumer(h.t, h.c, cfg)
+		h.sleep(2 * time.Second)
+		require.NoError(h.t, co.Close())
+		h.allowRepeats(g)
+	}
+}
+
 // retiredGroup begins the names of the groups that have no model.
 const retiredGroup = "retired"
 

@@ -1,9 +1,12 @@
 package pocketmq_test
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,10 +16,7 @@ import (
 
 // writeTable puts and deletes keys until it has written the limit's worth, or a few writes are refused.
 func (h *fullHistory) writeTable() {
-	if h.values == nil {
-		h.values = make(map[string]int)
-		require.NoError(h.t, h.c.Admin().CreateTopic(h.t.Context(), pocketmq.TopicConfig{Name: "KV", ReadQueues: 2, WriteQueues: 2, Compacted: true}))
-	}
+	h.createTable()
 	keys := pick(h.rng, []int{10, 100, 400})
 	refused := 0
 	for bytes := h.room(); bytes > 0 && refused < 3; {
@@ -29,6 +29,57 @@ func (h *fullHistory) writeTable() {
 	}
 	h.rec.Op("the table has %d keys, and %d writes were refused", len(h.values), refused)
 	h.checkInvariants()
+}
+
+func (h *fullHistory) createTable() {
+	if h.values == nil {
+		h.values = make(map[string]int)
+		require.NoError(h.t, h.c.Admin().CreateTopic(h.t.Context(), pocketmq.TopicConfig{Name: "KV", ReadQueues: 2, WriteQueues: 2, Compacted: true}))
+	}
+}
+
+// passWaitingValue overwrites the table while a further group holds one of its values, which must come back.
+func (h *fullHistory) passWaitingValue() {
+	if lacksDisk := h.taken.Load() > 0; lacksDisk { // the group could not be saved
+		return
+	}
+	h.createTable()
+	pops := h.rng.IntN(2) == 0
+	h.rec.Op("a value waits for a group, Pop: %v", pops)
+	var held atomic.Pointer[string] // its MsgID
+	var finished atomic.Bool
+	due := time.Now().Add(time.Minute)
+	cfg := pocketmq.ConsumerConfig{
+		Group: retiredGroup + "-table", Subscriptions: all("KV"), Pop: pops,
+		Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+			held.CompareAndSwap(nil, new(strings.Clone(m.MsgID)))
+			switch {
+			case *held.Load() != m.MsgID:
+				return nil
+			case !time.Now().Before(due):
+				finished.Store(true)
+				return nil
+			case pops:
+				return pocketmq.RetryIn(errTrial, time.Until(due))
+			}
+			<-ctx.Done()
+			return ctx.Err()
+		}),
+	}
+	co := consumer(h.t, h.c, cfg)
+	h.writeTable()
+	if h.mix.has(killBroker) {
+		h.kill()
+	}
+	h.writeTable()
+	_ = co.Close() // a full broker may not take its last outcomes
+	h.sleep(max(time.Until(due), 0))
+	co = consumer(h.t, h.c, cfg)
+	if !h.within(time.Now().Add(longestWait), func() bool { return held.Load() == nil || finished.Load() }) {
+		h.t.Fatalf("the value that waited is not delivered again within %v", longestWait)
+	}
+	_ = co.Close()
+	require.NoError(h.t, h.c.Admin().DeleteGroup(h.t.Context(), cfg.Group))
 }
 
 // setValue reports whether the broker has accepted a value. A size of 0 deletes the key.

@@ -140,7 +140,7 @@ func (h *fullHistory) drawOperations() (operations []func()) {
 		}
 	}
 	if h.mix.Table {
-		operations = append(operations, h.writeTable)
+		operations = append(operations, pick(h.rng, []func(){h.writeTable, h.passWaitingValue}))
 		more = append(more, h.writeTable)
 	}
 	if h.rng.IntN(4) == 0 {
@@ -490,6 +490,10 @@ func (h *fullHistory) passWaitingMessages() {
 			m.failure = failure
 		}
 		h.sendSoon(m)
+	}
+	leavesWorkers := len(slices.DeleteFunc(waiting, func(t messageTiming) bool { return t != atOnce })) == 1 // if a slow message is repeated
+	if leavesWorkers && h.rng.IntN(2) == 0 {
+		h.visitGroups()
 	}
 	const perSecond = 100 // a part of the limit that leaves time for commits and retention
 	for range perSecond * 5 / 4 {
