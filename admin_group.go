@@ -226,7 +226,7 @@ type ConsumeMode struct {
 //
 // Cluster.AddGroup passes the mode on. Repeat the call after you add a broker group in another way:
 // PocketMQ's consumers pop if any broker says so, but Java's ask only one. A message that waits for
-// its retry on POP is delivered at once after a switch to pulls.
+// its retry on POP is delivered at once after a switch to pulls, unless they are orderly.
 func (a *Admin) SetConsumeMode(ctx context.Context, group, topic string, mode ConsumeMode) error {
 	p := configErrors{what: "ConsumeMode"}
 	if n := mode.ShareQueues; n < 0 || n > 1<<31-1 || n > 0 && !mode.Pop {

@@ -78,7 +78,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*C
 func (c *Consumer) Start(ctx context.Context) error { return c.impl.Start(ctx) }
 
 // Shutdown stops pulling, waits for running handlers, commits their results as they
-// finish, and leaves the group.
+// finish, and leaves the group. Without Pop, other members get its queues only then.
 //
 // It stops waiting when ctx ends. Without a deadline, unresponsive brokers get 3 s.
 // Handlers still running when ctx ends are cancelled. The error then matches

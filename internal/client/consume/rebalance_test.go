@@ -465,3 +465,17 @@ func TestEachTopicIsAssignedSeparately(t *testing.T) {
 		}, e1.consumerData(), "announced again when the assignment changed")
 	})
 }
+
+func TestASlowShutdownWarnsThatItsQueuesWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		w.topic(testTopic, "a", 2)
+		w.send(queueOf("a", 0), "slow")
+		log := new(lines)
+		e, _ := w.member("c1", &inbox{work: time.Minute}, func(c *Config) { c.Logger = log.logger() })
+		start(t, e)
+		time.Sleep(time.Second)
+		require.NoError(t, e.Shutdown(t.Context()))
+		assert.Equal(t, 1, countLines(log, "no member reads"))
+	})
+}

@@ -1,6 +1,11 @@
 package consume
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
 
 // slowMessage is how long a handler may stop its queue without a warning.
 const slowMessage = 10 * time.Second
@@ -27,4 +32,19 @@ func (fc *flowControl) watchSpan(h *heldQueue) <-chan time.Time {
 	fc.log.Warn("one slow message stops its queue, because pulls stay within MaxSpan of it: set Pop for long jobs, or raise MaxSpan",
 		"queue", h.queue, "offset", oldest.offset, "running", running, "maxSpan", fc.cfg.MaxSpan)
 	return nil
+}
+
+// watchDrain waits like drain, but only for slowMessage. It then warns of the pulled queues.
+// Other members get none before this one leaves, or they would repeat its running messages.
+func (r *run) watchDrain(ctx context.Context) {
+	select {
+	case <-r.tasks.exited:
+	case <-r.closing:
+	case <-ctx.Done():
+	case <-time.After(slowMessage):
+		if handlers, _, _ := r.left(); handlers > 0 && !r.cfg.Pop && r.cfg.Model == protocol.Clustering {
+			r.log.Warn("no member reads the pulled queues of this one while Shutdown waits for its handlers: set Pop for long jobs",
+				"handlers", handlers)
+		}
+	}
 }

@@ -66,6 +66,7 @@ func (r *run) drain(ctx context.Context) {
 	endCommits := r.commits.commitFinished(ctx)
 	defer endCommits()
 	var tried map[string]error
+	r.watchDrain(ctx)
 	select {
 	case <-r.tasks.exited:
 		r.finish(ctx, false, nil)
