@@ -91,7 +91,7 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 	case !found && !s.hasUnnamed(group, parent):
 	case refuses:
 		return protocol.Errorf(protocol.InvalidParameter, "topic %s has messages without a lite topic, which group %s would never get: "+
-			"first subscribe another, ordinary group to it", parent, group)
+			"consume them without LiteTopics, or first subscribe another, ordinary group to it", parent, group)
 	default:
 		s.Env.Warnings.Warn(apache.NoLiteTopic(), parent)
 	}
