@@ -96,7 +96,7 @@ func (s *Store) Append(ctx context.Context, b *Batch, opt AppendOptions) (Append
 	return s.appender.appendBatch(ctx, b, s.cfg.SyncFlush && !opt.NoWait && !s.cfg.Throwaway, opt)
 }
 
-// remeasureTimeout is how long a message waits for a measurement before it is refused.
+// remeasureTimeout is how long a message or a deletion waits for a measurement before it is refused.
 const remeasureTimeout = 500 * time.Millisecond
 
 // appendBatch implements Append. With wait it returns only when the batch is synced.
@@ -131,7 +131,9 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 	}
 	if err := a.admitLocked(b, opt); err != nil {
 		a.mu.Unlock()
-		mayFit := opt.purpose() == ForMessage && !b.remeasured && a.guard.ledger.overestimates()
+		// The ledger counts the cleaner's copies at once, but only a measurement sees the files that it has deleted.
+		isDeletion := opt.purpose() == ForCleaning && b.compacts == nil
+		mayFit := (opt.purpose() == ForMessage || isDeletion) && !b.remeasured && a.guard.ledger.overestimates()
 		if mayFit && a.guard.awaitMeasurement(ctx, remeasureTimeout) == nil {
 			b.remeasured = true
 			return a.appendBatch(ctx, b, wait, opt)
