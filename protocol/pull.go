@@ -29,7 +29,7 @@ type PullMessageRequest struct {
 	// group has finished with POP. RocketMQ's brokers ignore it.
 	Resume bool
 
-	// Peek marks a single read, which begins no subscription. RocketMQ's brokers ignore it.
+	// Peek marks a read that begins no subscription, such as a single one. RocketMQ's brokers ignore it.
 	Peek bool
 
 	// OmitOrigin lets the broker leave the properties CLUSTER, MSG_REGION and TRACE_ON out of

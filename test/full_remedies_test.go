@@ -170,3 +170,22 @@ func TestAFullBrokerNamesFirstTheDeadLettersThatHoldUpConsumers(t *testing.T) {
 		require.Regexp(t, `dead letters of consumer group G: resend .* for consumer group [GH]: consume`, r.send().Error())
 	})
 }
+
+func TestABroadcastingConsumerWithAssignedQueuesBeginsNoSubscription(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		r.start(pocketmq.ConsumerConfig{Group: "G"})
+		co, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "B", Model: pocketmq.Broadcasting})
+		require.NoError(t, err)
+		require.NoError(t, co.Assign(t.Context(), queue("T", "broker-a", 0), queue("T", "broker-a", 1)))
+		r.passTwiceTheLimit(func() error {
+			if err := r.send(); err != nil {
+				return err
+			}
+			return second(co.Poll(t.Context()))
+		})
+		subscriptions, err := r.c.Admin().Subscriptions(t.Context(), "B")
+		require.NoError(t, err)
+		require.Empty(t, subscriptions)
+	})
+}

@@ -229,6 +229,8 @@ func (pl *puller) beginPull(
 	}
 	pl.table.mu.Unlock()
 	carriesCommit := commit > 0 && id == protocol.MasterID && owned && pl.commits.local == nil && !h.poll.on // a slave takes no commits
+	// Without heartbeats, a broker would begin a subscription that no commit ever frees.
+	broadcastsUnseen := pl.cfg.Model == protocol.Broadcasting && !pl.subs.member()
 	expression := ""
 	if h.poll.on { // the group may have no member that registered a filter
 		expression = h.filter.expression()
@@ -249,6 +251,7 @@ func (pl *puller) beginPull(
 		Epoch:          cmp.Or(epoch, protocol.AskEpoch),
 		Incarnation:    incarnation,
 		OmitOrigin:     true,
+		Peek:           broadcastsUnseen,
 		Resume:         h.poll.on && !sought && pl.subs.member() && pl.cfg.Model == protocol.Clustering,
 	}, begun
 }
