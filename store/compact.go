@@ -85,8 +85,11 @@ func (cm *compactor) newRun(q *consumequeue.Queue, c Compaction) (*compactionRun
 	r := removal{why: DeletedForCompaction, rules: cm.retention.rules(), below: map[*consumequeue.Queue]int64{q: math.MaxInt64}}
 	err := cm.retention.admit(&r)
 	held := heldOffsets{from: r.below[q]}
-	if rule := r.rules[QueueID(q.Key)]; rule.Hold && rule.SparseTo > held.from {
-		held = heldOffsets{from: rule.SparseTo, earlier: rule.Needed}
+	if rule := r.rules[QueueID(q.Key)]; rule.Hold {
+		if rule.SparseTo > held.from {
+			held = heldOffsets{from: rule.SparseTo, earlier: rule.Needed}
+		}
+		held.within = rule.Within
 	}
 	return &compactionRun{Compaction: c, compactor: cm, q: q, now: nowMillis(), held: held}, err
 }
@@ -95,15 +98,16 @@ func (cm *compactor) newRun(q *consumequeue.Queue, c Compaction) (*compactionRun
 type heldOffsets struct {
 	from    int64
 	earlier []int64 // sorted
+	within  []Range // see Rule.Within
 }
 
 func (h heldOffsets) contains(offset int64) bool {
 	_, isListed := slices.BinarySearch(h.earlier, offset)
-	return isListed || offset >= h.from
+	return (isListed || offset >= h.from) && need{within: h.within}.allows(offset)
 }
 
 func (h heldOffsets) equal(other heldOffsets) bool {
-	return h.from == other.from && slices.Equal(h.earlier, other.earlier)
+	return h.from == other.from && slices.Equal(h.earlier, other.earlier) && slices.Equal(h.within, other.within)
 }
 
 // compactionRun is one Compact.

@@ -25,8 +25,7 @@ type Rule struct {
 	SparseTo int64
 	Needed   []int64
 	// Within, if not nil, limits Hold to these ranges of offsets, which are sorted and disjoint. The
-	// records between them follow the retention, and leave gaps too.
-	// It has no effect on a compacted queue.
+	// records between them follow the retention, or a compaction may remove them. They leave gaps too.
 	Within []Range
 	// NewReaders is the number of readers of a held light queue for which the owner has yet to store
 	// an offset. Sends leave the room for those offsets. In queue 0 of another topic, it is the number

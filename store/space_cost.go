@@ -143,7 +143,7 @@ func (c *Config) lightCost(names []byte) (total int64) {
 			continue
 		}
 		total += int64(lightOffsetsRoom(1)) + sharedCopyBytes + c.sweepOf(len(name)).total()
-		total += 2 * queueBytes(len(name), 1) // in the checkpoint, and in the file that replaces that
+		total += 2 * queueBytes(len(name), 1)         // in the checkpoint, and in the file that replaces that
 		if c.keeps() && !lite.IsQueue(string(name)) { // a survey finds it in Rule.PendingBytes, if the queue has none
 			total += subscriptionPlaces * int64(subscriptionBytes+len(name))
 		}

@@ -98,18 +98,14 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			for id, end := range ends {
 				q := store.QueueID{Topic: parent, ID: id}
 				holds[q] = store.Rule{From: holds[q].From, SparseTo: end, Needed: needed[id]}
-				if p.Meta.MaxAge(parent) > 0 {
-					holds[q] = asRanges(holds[q])
+				if p.Meta.MaxAge(parent) > 0 { // the store reports only the gaps between ranges as deleted
+					slices.Sort(needed[id])
+					holds[q] = store.Rule{From: holds[q].From, SparseTo: holds[q].From, Within: neededRanges(holds[q])}
 				}
 			}
 		}
 	}
 	return holds
-}
-
-// asRanges returns a sparse hold in the form of the holds under a maximum age. Merging the two forms would fill their gaps.
-func asRanges(sparse store.Rule) store.Rule {
-	return store.Rule{From: sparse.From, SparseTo: sparse.From, Within: rangesOf(sparse.Needed).union(rangeFrom(sparse.SparseTo))}
 }
 
 // lister finds lite messages in their parents. It reads each record only once.

@@ -71,6 +71,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	add := func(q store.QueueID, hold store.Rule) {
 		rule := rules[q]
+		slices.Sort(hold.Needed)
 		if hold.Within != nil {
 			hold.From = max(hold.From, hold.Within[0].Min)
 			hold.SparseTo = max(hold.SparseTo, hold.From) // so that it does not fill the gaps of another hold
@@ -78,7 +79,6 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		if rule.Hold {
 			hold = mergeHolds(hold, rule)
 		}
-		slices.Sort(hold.Needed)
 		hold.Retention, hold.Hold, hold.Needed = rule.Retention, true, slices.Compact(hold.Needed)
 		hold.NewReaders = rule.NewReaders
 		hold.UnadmittedReaders = rule.UnadmittedReaders
@@ -93,11 +93,13 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		add(q, rule)
 	}
 	popped := p.poppedInUse()
+	keepsLater := make(map[pop.Key]bool) // a reader of the group keeps the messages after the popped ones
 	if p.Meta.KeepsUnconsumed() {
 		for r := range p.readers() {
 			k := pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}
 			if from, ok := popped[k]; ok { // the group may have finished a lite topic's entries in its parent
 				popped[k] = max(from, r.next, r.listedTo)
+				keepsLater[k] = !r.expired && r.within == nil
 			}
 			switch {
 			case r.expired: // it holds nothing
@@ -114,7 +116,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
 		from = max(from, committed)
 		q, unfinished := store.QueueID{Topic: k.Topic, ID: k.Queue}, ranges(nil)
-		if p.Meta.MaxAge(k.Topic) > 0 {
+		if p.Meta.MaxAge(k.Topic) > 0 || p.Meta.KeepsUnconsumed() && !keepsLater[k] {
 			unfinished = p.unfinished(k, from, math.MaxInt64)
 			if unfinished == nil {
 				continue
@@ -151,10 +153,20 @@ func (p *Policy) unfinished(k pop.Key, first, end int64) ranges {
 // mergeHolds returns a hold of everything that either one holds.
 func mergeHolds(a, b store.Rule) store.Rule {
 	merged := store.Rule{From: min(a.From, b.From), SparseTo: min(a.SparseTo, b.SparseTo), Needed: append(a.Needed, b.Needed...)}
+	slices.Sort(merged.Needed)
 	if a.Within != nil || b.Within != nil {
-		merged.Within = heldRanges(a).union(heldRanges(b))
+		merged.Within = neededRanges(a).union(neededRanges(b))
 	}
 	return merged
+}
+
+// neededRanges is heldRanges without the gaps below SparseTo.
+func neededRanges(hold store.Rule) ranges {
+	needed := rangesOf(hold.Needed).union(rangeFrom(hold.SparseTo))
+	if hold.Within == nil {
+		return needed.clip(hold.From, math.MaxInt64)
+	}
+	return needed.intersect(hold.Within)
 }
 
 func heldRanges(hold store.Rule) ranges {

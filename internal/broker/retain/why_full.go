@@ -123,6 +123,7 @@ const (
 	plainBacklog   backlogKind = iota
 	overAgeBacklog             // see reader.overAge
 	parentBacklog              // see lightScanner.narrowToParent
+	expiredBacklog             // see reader.expiredAt
 )
 
 // backlogHolders returns the backlogs by group and topic. A topic includes its lite topics.
@@ -145,6 +146,8 @@ func (p *Policy) backlogHolders(readers []reader) (list []holder) {
 	for _, r := range readers {
 		switch {
 		case isPlainLightQueue(r.queue.Topic):
+		case !r.expiredAt.IsZero():
+			add(r, r.lag, expiredBacklog)
 		case r.group != "" && r.only != nil:
 			add(r, r.lag, parentBacklog)
 		default:
@@ -247,6 +250,9 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind) holder 
 	case kind == parentBacklog:
 		what += ", which its lite consumers do not get"
 		remedy = "consume them without LiteTopics, or skip them (Admin.SkipBacklog)"
+	case kind == expiredBacklog: // a skip would begin the subscription again
+		what += ", which no longer reads it"
+		remedy = "consume them, or end its subscription (Admin.DeleteSubscription)"
 	case kind == overAgeBacklog:
 		what = "popped " + what
 		remedy = poppedRemedy
