@@ -152,7 +152,7 @@ func (p *Policy) unfinished(k pop.Key, first, end int64) ranges {
 
 // mergeHolds returns a hold of everything that either one holds.
 func mergeHolds(a, b store.Rule) store.Rule {
-	merged := store.Rule{From: min(a.From, b.From), SparseTo: min(a.SparseTo, b.SparseTo), Needed: append(a.Needed, b.Needed...)}
+	merged := store.Rule{From: min(a.From, b.From), SparseTo: min(a.SparseTo, b.SparseTo), Needed: slices.Concat(a.Needed, b.Needed)}
 	slices.Sort(merged.Needed)
 	if a.Within != nil || b.Within != nil {
 		merged.Within = neededRanges(a).union(neededRanges(b))
