@@ -103,3 +103,51 @@ func TestAFullBrokerNamesTheDeletionOfAnExpiredSubscription(t *testing.T) {
 		r.passTwiceTheLimit(r.send)
 	})
 }
+
+func TestAnExpiredSubscriptionKeepsItsRetriesBesideThoseOfOtherGroups(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const messages = 5
+		r := newShortRetentionRig(t)
+		holdFirst := pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			if m.QueueOffset == 0 {
+				return pocketmq.RetryIn(errTrial, 24*time.Hour)
+			}
+			return nil
+		})
+		for _, group := range []string{"A", "Z"} {
+			consumer(t, r.c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all("T"), Pop: true, Handler: holdFirst})
+		}
+		var got inbox
+		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Handler: failUntil(time.Now().Add(time.Minute), &got)}
+		co := consumer(t, r.c, cfg)
+		for range messages {
+			require.NoError(t, second(r.p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "waits"))))
+		}
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		r.expire(cfg)
+		r.passTwiceTheLimit(r.send)
+
+		consumer(t, r.c, cfg)
+		time.Sleep(time.Minute)
+		require.Len(t, got.bodies(), messages)
+	})
+}
+
+func TestARetryDoesNotPostponeTheExpiryOfItsLightQueue(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newShortRetentionRig(t)
+		r.lightQueues = []string{"%LMQ%a"}
+		cfg := pocketmq.ConsumerConfig{
+			Group: "other", Subscriptions: all(r.lightQueues...), LightParent: "T", Handler: failUntil(time.Now().Add(time.Hour), new(inbox)),
+		}
+		consumer(t, r.c, cfg)
+		cfg.Group = "G"
+		co := consumer(t, r.c, cfg)
+		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LightQueues: r.lightQueues, Body: []byte("waits")})))
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		r.expire(cfg)
+		r.passTwiceTheLimit(r.send)
+	})
+}

@@ -36,6 +36,9 @@ func (t *Tracker) findPending() *pendingTopics {
 	p := &pendingTopics{oldest: make(map[string]int64)}
 	_, p.err = t.HasPending(ctx, func(v message.View) bool {
 		lightQueues, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+		if message.HoldsCopies(string(v.Topic())) { // a retry enters none
+			lightQueues = nil
+		}
 		for _, name := range append(strings.Split(string(lightQueues), ","), string(v.Topic())) {
 			if born, found := p.oldest[name]; !found || v.BornTime() < born {
 				p.oldest[name] = v.BornTime()

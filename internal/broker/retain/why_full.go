@@ -221,6 +221,7 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 		remedy = cmp.Or(p.maxAgeRemedy(example.queue.Topic), remedy)
 	} else {
 		what += " for consumer group " + example.group
+		remedy = "consume them, end those subscriptions (Admin.DeleteSubscription), or delete those light queues (Admin.DeleteTopic)"
 	}
 	return []holder{{what, remedy, bytes}}
 }
