@@ -151,3 +151,33 @@ func TestARetryDoesNotPostponeTheExpiryOfItsLightQueue(t *testing.T) {
 		r.passTwiceTheLimit(r.send)
 	})
 }
+
+func TestAGapInALiteTopicKeepsNothingInItsParent(t *testing.T) {
+	eachInBubble(t, map[string]int{"one message": 1, "many messages": 1000}, func(t *testing.T, gap int) {
+		r := newShortRetentionRig(t)
+		r.liteTopic = "good"
+		r.start(pocketmq.ConsumerConfig{Group: "other"})
+		var got inbox
+		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true, Handler: failUntil(time.Now().Add(time.Hour), &got)}
+		co := consumer(t, r.c, cfg)
+		sendBad := func(body string) {
+			require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "bad", Body: []byte(body)})))
+		}
+		sendBad("waits")
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		co = r.expire(cfg)
+		for range gap {
+			sendBad("not kept")
+		}
+		r.passTwiceTheLimit(r.send)
+
+		require.NoError(t, co.Close())
+		r.bind(cfg, "T")
+		consumer(t, r.c, cfg)
+		time.Sleep(time.Minute)
+		r.passTwiceTheLimit(r.send)
+		time.Sleep(time.Hour)
+		require.Equal(t, []string{"waits"}, got.bodies())
+	})
+}

@@ -25,6 +25,9 @@ type inParent struct {
 	offset, stored int64 // stored in Unix milliseconds
 }
 
+// inGap, as a queue, stands for an offset that the cleaner has removed from its lite topic.
+const inGap = -1
+
 // listing has the places of a lite topic's messages from an offset on. It is immutable.
 type listing struct {
 	from   int64
@@ -86,8 +89,9 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			holds[store.QueueID{Topic: parent, ID: id}] = holdAll
 			span += end - from
 		}
-		tolerated := held / 4              // finished messages that are not worth a list
-		if p.replacements.outcomesWait() { // an outcome must release the record of its message
+		tolerated := held / 4 // finished messages that are not worth a list
+		// An outcome must release the record of its message. held also counts gaps, so a full broker cannot rely on it.
+		if p.replacements.outcomesWait() || p.refusesSends() {
 			tolerated = 0
 		}
 		// Without KeepUnconsumed, other groups have no holds, and may still read the messages in a gap.
@@ -122,7 +126,9 @@ func (l *lister) offsets(backlogs []liteBacklog) (needed map[int][]int64, ok boo
 		places := l.places(b)
 		l.next[b.listingKey], ok = listing{b.from, places}, ok && int64(len(places)) >= b.end-b.from
 		for _, at := range places {
-			needed[at.queue] = append(needed[at.queue], at.offset)
+			if at.queue != inGap {
+				needed[at.queue] = append(needed[at.queue], at.offset)
+			}
 		}
 	}
 	return needed, ok
@@ -134,14 +140,24 @@ func (l *lister) places(b liteBacklog) (places []inParent) {
 	if i := b.from - known.from; i >= 0 && i < int64(len(known.places)) && known.places[i].stored == b.stored { // else the name may have begun again
 		places = slices.Clip(known.places[i:])
 	}
-	for next := b.from + int64(len(places)); next < b.end; {
-		units, _ := l.store.Units(b.queue, 0, next, int(b.end-next))
+	next := b.from + int64(len(places))
+	skipTo := func(offset int64) {
+		for ; next < min(offset, b.end); next++ {
+			places = append(places, inParent{queue: inGap})
+		}
+	}
+	for next < b.end {
+		units, err := l.store.Units(b.queue, 0, next, int(b.end-next))
+		if err != nil || next < l.store.MinOffset(b.queue, 0) {
+			return places
+		}
 		if len(units) == 0 {
-			break
+			skipTo(b.end)
 		}
 		for _, u := range units {
+			skipTo(u.Offset)
 			l.bytesToRead -= u.Size
-			if l.bytesToRead < 0 || u.Offset != next {
+			if l.bytesToRead < 0 || next == b.end {
 				return places
 			}
 			record, err := l.store.Record(u.Position)
@@ -149,7 +165,8 @@ func (l *lister) places(b liteBacklog) (places []inParent) {
 				return places
 			}
 			v := message.View(record)
-			places, next = append(places, inParent{int(v.QueueID()), v.QueueOffset(), v.StoreTime()}), next+1
+			places = append(places, inParent{int(v.QueueID()), v.QueueOffset(), v.StoreTime()})
+			next++
 		}
 	}
 	return places

@@ -91,6 +91,13 @@ func (p *Policy) WhyFull() string {
 	return text
 }
 
+// refusesSends reports whether a send has lately been refused for space.
+func (p *Policy) refusesSends() bool {
+	const lately = time.Minute
+	last := p.whyFull.Load()
+	return last != nil && time.Since(last.until) < lately
+}
+
 // isMostlyGarbage reports whether the holders take less than half of a log that is worth cleaning.
 func (p *Policy) isMostlyGarbage(all []holder) bool {
 	const minLogBytes = 1 << 20
