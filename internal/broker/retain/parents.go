@@ -102,10 +102,6 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			for id, end := range ends {
 				q := store.QueueID{Topic: parent, ID: id}
 				holds[q] = store.Rule{From: holds[q].From, SparseTo: end, Needed: needed[id]}
-				if p.Meta.MaxAge(parent) > 0 { // the store reports only the gaps between ranges as deleted
-					slices.Sort(needed[id])
-					holds[q] = store.Rule{From: holds[q].From, SparseTo: holds[q].From, Within: neededRanges(holds[q])}
-				}
 			}
 		}
 	}
