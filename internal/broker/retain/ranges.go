@@ -59,8 +59,17 @@ func (rs ranges) clip(first, end int64) (clipped ranges) {
 }
 
 func (rs ranges) intersect(others ranges) (shared ranges) {
-	for _, r := range others {
-		shared = append(shared, rs.clip(r.Min, r.Max)...)
+	for len(rs) > 0 && len(others) > 0 {
+		a, b := rs[0], others[0]
+		overlap := store.Range{Min: max(a.Min, b.Min), Max: min(a.Max, b.Max)}
+		if overlap.Min < overlap.Max {
+			shared = append(shared, overlap)
+		}
+		if a.Max < b.Max {
+			rs = rs[1:]
+		} else {
+			others = others[1:]
+		}
 	}
 	return shared
 }
