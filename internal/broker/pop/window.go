@@ -110,7 +110,7 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 		return nil, nil
 	}
 	st := s.Log.Storage.Store()
-	isNews := c.next > next || from > first || len(c.closed) > 0
+	changesState := c.next > next || from > first || len(c.closed) > 0
 	for _, offset := range slices.Sorted(maps.Keys(w.Unfinished)) {
 		e, known := open[offset]
 		if offset < next && (!known || e.deadline > now && c.attempt != neverPopped) { // a member that pops has finished it, or has it
@@ -124,12 +124,14 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 		if v != nil {
 			failures := max(e.failures(now), w.Unfinished[offset]-v.ReconsumeTimes())
 			deadline := min(max(now, w.Due[offset].UnixMilli()), now+protocol.MaxRetryWait.Milliseconds())
-			isNews = isNews || failures != e.deliveries || deadline > now || e.deadline > now || e.final()
+			waits := deadline > now || e.deadline > now
+			changesEntry := failures != e.deliveries || waits || e.final()
+			changesState = changesState || changesEntry
 			c.leased = append(c.leased, entry{offset: offset, pin: pinOf(st, st.Positions().Min, k, v),
 				popTime: e.popTime, deadline: deadline, deliveries: failures, changed: deadline > now})
 		}
 	}
-	if !isNews {
+	if !changesState {
 		return nil, nil
 	}
 	c.pinCompacted(topic, 0)

@@ -116,7 +116,8 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
 		from = max(from, committed)
 		q, unfinished := store.QueueID{Topic: k.Topic, ID: k.Queue}, ranges(nil)
-		if p.Meta.MaxAge(k.Topic) > 0 || p.Meta.KeepsUnconsumed() && !keepsLater[k] {
+		keepsOnlyPopped := p.Meta.MaxAge(k.Topic) > 0 || p.Meta.KeepsUnconsumed() && !keepsLater[k]
+		if keepsOnlyPopped {
 			unfinished = p.unfinished(k, from, math.MaxInt64)
 			if unfinished == nil {
 				continue

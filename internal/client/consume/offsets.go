@@ -337,9 +337,10 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	seeks := h.seeks
 	announces := h.poll.announces()
 	wait := h.wait
+	report := cm.reportLocked(h, time.Now())
 	if wait.unsaved && !h.pq.gone {
 		q.Window = h.windowLocked()
-	} else if report := cm.reportLocked(h, time.Now()); report != nil {
+	} else if report != nil {
 		q.Window = report
 		h.report = reported
 	}

@@ -42,7 +42,9 @@ func (r *run) watchDrain(ctx context.Context) {
 	case <-r.closing:
 	case <-ctx.Done():
 	case <-time.After(slowMessage):
-		if handlers, _, _ := r.left(); handlers > 0 && !r.cfg.Pop && r.cfg.Model == protocol.Clustering {
+		handlers, _, _ := r.left()
+		sharesPulledQueues := !r.cfg.Pop && r.cfg.Model == protocol.Clustering
+		if handlers > 0 && sharesPulledQueues {
 			r.log.Warn("no member reads the pulled queues of this one while Shutdown waits for its handlers: set Pop for long jobs",
 				"handlers", handlers)
 		}
