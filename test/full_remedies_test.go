@@ -22,16 +22,20 @@ type remedyRig struct {
 	losses      atomic.Int64 // messages that were reported as deleted
 }
 
-func newRemedyRig(t *testing.T, subscriptions map[string][]string) *remedyRig {
+func newRemedyRig(t *testing.T, subscriptions map[string][]string, changes ...func(*pocketmq.ClusterConfig)) *remedyRig {
 	r := &remedyRig{t: t}
-	r.c = run(t, pocketmq.ClusterConfig{
+	cfg := pocketmq.ClusterConfig{
 		Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, Topics: map[string]int{"T": 2, "U": 1}, Subscriptions: subscriptions,
 		OnEvent: func(e pocketmq.Event) {
 			if lost, isLoss := e.(pocketmq.UnconsumedDeleted); isLoss {
 				r.losses.Add(lost.Messages)
 			}
 		},
-	})
+	}
+	for _, change := range changes {
+		change(&cfg)
+	}
+	r.c = run(t, cfg)
 	r.p = producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
 	return r
 }

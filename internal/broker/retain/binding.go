@@ -57,19 +57,6 @@ func (p *Policy) HasBacklogOnlyInParent(group, parent string) bool {
 	return false
 }
 
-// IsOnlyInParent reports whether a group has not got a parent's message from a lite topic, and never would.
-func (p *Policy) IsOnlyInParent(group string, v message.View) bool {
-	_, named := v.LightOffset(liteQueueOf(v))
-	return !named || !p.hasFinishedInLiteTopic(group, v) && p.hasLeftLiteTopic(v)
-}
-
-func (p *Policy) hasFinishedInLiteTopic(group string, v message.View) bool {
-	queue := liteQueueOf(v)
-	offset, named := v.LightOffset(queue)
-	committed, _ := p.Meta.Offsets.Query(group, queue, 0)
-	return named && offset < committed
-}
-
 func liteQueueOf(v message.View) string {
 	name, _ := message.PropertyBytes(v.Properties(), lite.Property)
 	return lite.Queue(string(v.Topic()), string(name))

@@ -162,7 +162,11 @@ func (p *Policy) restrict(r reader, scan durableScan) reader {
 	r.overAge = min(r.within.count(), r.lag)
 	r.within = r.within.union(kept.clip(first, end))
 	r.expired = len(r.within) == 0
-	r.lag = min(r.lag, r.within.clip(0, st.MaxOffset(q.Topic, q.ID)).count())
+	stored := r.within.clip(0, st.MaxOffset(q.Topic, q.ID))
+	r.lag = min(r.lag, stored.count())
+	if r.only != nil {
+		r.lag = min(r.lag, r.only.countIn(stored))
+	}
 	return r
 }
 

@@ -98,25 +98,6 @@ func (s *lightScanner) narrow(r reader, stored store.Range, liteRead bool) reade
 	return r.keepingOnly(scan, stored.Max)
 }
 
-// narrowToParent removes from a group's reader of its parent what the lite topics give to its lite consumers.
-func (s *lightScanner) narrowToParent(r reader) reader {
-	q, key := r.queue, scanKey{r.group, r.queue}
-	first, end := max(r.next, s.store.MinOffset(q.Topic, q.ID)), s.store.MaxOffset(q.Topic, q.ID)
-	scan := queueScan{origin: s.policy.originOf(s.store, q), from: first, end: first}
-	if known := s.known[key]; known.origin == scan.origin && known.from <= first && known.end <= end {
-		scan.end = max(known.end, first)
-		scan.kept = slices.DeleteFunc(slices.Clone(known.kept), func(m keptMessage) bool { return m.offset < first })
-	}
-	poppedTo, popped := s.policy.Pops.Sparse(pop.Key{Group: r.group, Topic: q.Topic, Queue: q.ID}, first)
-	s.continueScan(&scan, q, end, maxKeptSingly, func(v message.View) (keptMessage, bool) {
-		isUnfinished := selection{popped, poppedTo}.contains(v.QueueOffset())
-		return keptMessage{offset: v.QueueOffset()}, isUnfinished && s.policy.IsOnlyInParent(r.group, v)
-	})
-	s.next[key] = scan
-	r.listedTo = scan.end
-	return r.keepingOnly(scan, end)
-}
-
 // keepingOnly returns r with the messages that a scan has kept or not read, in a queue with an end.
 func (r reader) keepingOnly(scan queueScan, end int64) reader {
 	r.only = &selection{offsets: make([]int64, len(scan.kept)), end: scan.end}

@@ -79,17 +79,22 @@ func (p *Policy) lostBy(r reader, gone ranges) int64 {
 	}
 	offsets, next := p.Pops.Outstanding(pop.Key{Group: r.finisher(), Topic: r.queue.Topic, Queue: r.queue.ID})
 	unfinished := selection{offsets, next}
-	return unfinished.countIn(gone) - p.finishedInLiteTopics(r, gone, unfinished)
+	lost := unfinished.countIn(gone)
+	if lost > 0 {
+		lost -= p.finishedInLiteTopics(r, gone, unfinished)
+	}
+	return lost
 }
 
-// finishedInLiteTopics counts the unfinished messages in some ranges of a bound group's parent that its lite consumers
-// have finished. Those may disconnect between the decision to remove such messages and its report.
+// finishedInLiteTopics counts the unfinished messages in some ranges of a parent that the group's lite consumers
+// have finished. Its consumers may change between the decision to remove such messages and its report.
 func (p *Policy) finishedInLiteTopics(r reader, gone ranges, unfinished selection) (n int64) {
-	if !p.Meta.KeepsUnconsumed() || !p.IsBound(r.group, r.queue.Topic) {
+	parent := r.queue.Topic
+	if !p.Meta.KeepsUnconsumed() || message.IsLightQueue(parent) || !p.mayHaveReadLite(r.group, p.liteQueues()[parent]) {
 		return 0
 	}
 	end := gone[len(gone)-1].Max
-	for v := range p.Storage.Messages(r.queue.Topic, r.queue.ID, gone[0].Min) {
+	for v := range p.Storage.Messages(parent, r.queue.ID, gone[0].Min) {
 		offset := v.QueueOffset()
 		if offset >= end {
 			break

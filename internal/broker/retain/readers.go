@@ -73,10 +73,7 @@ func (p *Policy) unrestrictedReaders() iter.Seq[reader] {
 		scanner := p.newLightScanner()
 		for s := range p.Scopes() {
 			p.noteReadership(readership, s)
-			for _, r := range p.readersOf(s, liteQueues) {
-				if p.hasLeftParent(r) {
-					r = scanner.narrowToParent(r)
-				}
+			for _, r := range p.readersOf(s, liteQueues, scanner) {
 				scanner.note(r)
 				if r.queue.Topic != message.DLQTopic(s.Group) && !yield(r) {
 					return
@@ -116,12 +113,7 @@ func (p *Policy) unrestrictedReaders() iter.Seq[reader] {
 	}
 }
 
-// hasLeftParent reports whether r is in the own queue of a parent whose lite topics its group reads instead.
-func (p *Policy) hasLeftParent(r reader) bool {
-	return r.lag > 0 && p.Meta.KeepsUnconsumed() && p.IsBound(r.group, r.queue.Topic) && p.HasOnlyLiteClients(r.group, r.queue.Topic)
-}
-
-func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string) (list []reader) {
+func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string, scanner *lightScanner) (list []reader) {
 	add := func(q protocol.ConsumeStats, r reader) {
 		if q.QueueID != protocol.AllQueues { // that is the sum of the lite topics
 			list = append(list, r.at(q))
@@ -129,9 +121,11 @@ func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string) (li
 	}
 	for _, record := range p.Subscriptions(s) {
 		r := p.subscriber(s.Group, record)
+		first := len(list)
 		for _, q := range p.Backlog(s.Group, record.Topic) {
 			add(q, r)
 		}
+		scanner.narrowParent(list[first:], record, liteQueues[record.Topic])
 		if names := liteQueues[record.Topic]; len(names) > 0 && p.coversLite(s.Group, record.Topic) {
 			r.repeated = !p.ReadsLite(s.Group, record.Topic)
 			readerOf := p.liteReaders(r, record.Topic)

@@ -129,7 +129,7 @@ type backlogKind int
 const (
 	plainBacklog   backlogKind = iota
 	overAgeBacklog             // see reader.overAge
-	parentBacklog              // see lightScanner.narrowToParent
+	parentBacklog              // see lightScanner.narrowParent
 	expiredBacklog             // see reader.expiredAt
 )
 
@@ -155,7 +155,7 @@ func (p *Policy) backlogHolders(readers []reader) (list []holder) {
 		case isPlainLightQueue(r.queue.Topic):
 		case !r.expiredAt.IsZero():
 			add(r, r.lag, expiredBacklog)
-		case r.group != "" && r.only != nil:
+		case r.only != nil && p.IsBound(r.group, r.queue.Topic):
 			add(r, r.lag, parentBacklog)
 		default:
 			add(r, r.lag-r.overAge-p.keptForLightQueues(r), plainBacklog)
