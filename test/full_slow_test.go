@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -140,5 +141,21 @@ func TestASlowHandlerDoesNotStopAQueueThatReturns(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		require.Contains(t, got.bodies(), "slow")
 		require.Empty(t, r.c.Master("broker-a").Status().Kept)
+	})
+}
+
+func TestASlowShutdownWarnsOnlyOfPulledQueues(t *testing.T) {
+	eachInBubble(t, map[string]bool{"pulled": false, "popped": true}, func(t *testing.T, pops bool) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}})
+		require.NoError(t, r.c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: pops}))
+		var warnings warningLines
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{
+			Group: "G", Subscriptions: all("T"), BrokerAssignment: true, Logger: warnings.logger(),
+			Handler: runUntil(time.Now().Add(time.Minute), new(inbox)),
+		})
+		require.NoError(t, second(r.p.Send(t.Context(), text("T", "slow"))))
+		time.Sleep(time.Second)
+		require.NoError(t, co.Shutdown(t.Context()))
+		require.Equal(t, !pops, strings.Contains(warnings.String(), "no member reads"))
 	})
 }

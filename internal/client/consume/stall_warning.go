@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -43,10 +44,22 @@ func (r *run) watchDrain(ctx context.Context) {
 	case <-ctx.Done():
 	case <-time.After(slowMessage):
 		handlers, _, _ := r.left()
-		sharesPulledQueues := !r.cfg.Pop && r.cfg.Model == protocol.Clustering
+		sharesPulledQueues := r.cfg.Model == protocol.Clustering && r.table.pullsSubscribedQueue()
 		if handlers > 0 && sharesPulledQueues {
 			r.log.Warn("no member reads the pulled queues of this one while Shutdown waits for its handlers: set Pop for long jobs",
 				"handlers", handlers)
 		}
 	}
+}
+
+// pullsSubscribedQueue reports whether a held queue is pulled, other than a retry queue.
+func (qt *queueTable) pullsSubscribedQueue() bool {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	for q, h := range qt.held {
+		if h.pop == nil && !message.IsRetryTopic(q.Topic) {
+			return true
+		}
+	}
+	return false
 }
