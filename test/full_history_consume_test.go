@@ -298,14 +298,16 @@ func (h *fullHistory) deleteDeadLetters() {
 
 // resendDeadLetters expects one call for each group to succeed, however full the broker is.
 // After a limit was lowered or added, a pass of the cleaner can outlast the call, which the operator then repeats.
+// So can the outcomes of the group's retries, which a resend waits for.
 func (h *fullHistory) resendDeadLetters() {
 	for _, g := range h.groups {
 		h.allowRepeats(g)
+		hasRetries := h.keptIn(g, message.RetryTopic(g.name)) > 0
 		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, nil)
 		if len(resent) > 0 {
 			h.rec.Op("resend %d dead letters of group %s: %v", len(resent), g.name, err)
 		}
-		if errors.Is(err, pocketmq.ErrDiskFull) && !h.bounded {
+		if errors.Is(err, pocketmq.ErrDiskFull) && (!h.bounded || hasRetries) {
 			continue
 		}
 		require.NoError(h.t, err, "resend dead letters")

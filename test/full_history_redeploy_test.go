@@ -93,13 +93,36 @@ func (h *fullHistory) readOtherTopic() {
 	cfg.LightParent = ""
 	h.rec.Op("group %s reads another topic", g.name)
 	if cfg.LiteTopics {
-		h.bind(g, "U")
+		h.leaveParent(g)
 	}
 	h.runInstead(g, cfg)
 }
 
+// leaveParent binds a stopped lite group to topic U. That must not add finished messages to its backlog.
+func (h *fullHistory) leaveParent(g *fullGroup) {
+	before, began := h.keptIn(g, "T"), time.Now()
+	if removesFirst := h.rng.IntN(2) == 0; removesFirst {
+		h.bind(g, "")
+	}
+	h.bind(g, "U")
+	noneFellDue := time.Since(began) == 0
+	allHaveLiteTopics := !slices.ContainsFunc(h.mix.Routes, func(r messageRoute) bool { return r != liteRoute }) // the others become its backlog
+	if noneFellDue && allHaveLiteTopics {
+		require.LessOrEqual(h.t, h.keptIn(g, "T"), before, "kept for group %s after its binding changed", g.name)
+	}
+}
+
+func (h *fullHistory) keptIn(g *fullGroup, topic string) int64 {
+	for _, kept := range h.c.Broker("broker-a", 0).Status().Kept {
+		if kept.Group == g.name && kept.Topic == topic {
+			return kept.Messages
+		}
+	}
+	return 0
+}
+
 func (h *fullHistory) bind(g *fullGroup, parent string) {
-	update := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: parent, Wildcard: true}}
+	update := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: parent, Wildcard: parent != ""}}
 	require.NoError(h.t, h.c.Admin().UpdateGroup(h.t.Context(), g.name, update))
 }
 

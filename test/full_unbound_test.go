@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,7 +37,15 @@ func TestAGroupThatLeavesItsParentKeepsOnlyItsBacklog(t *testing.T) {
 		})
 		admin := r.c.Admin()
 		var got inbox
-		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true, Handler: failUntil(time.Now().Add(time.Hour), &got)}
+		var gotLater atomic.Int64
+		handle := failUntil(time.Now().Add(time.Hour), &got)
+		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true}
+		cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+			if msgs[0].LiteTopic == "later" {
+				gotLater.Add(1)
+			}
+			return handle(ctx, msgs)
+		}
 		co := consumer(t, r.c, cfg)
 		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "bad", Body: []byte("waits")})))
 		for i := range finished {
@@ -58,19 +67,25 @@ func TestAGroupThatLeavesItsParentKeepsOnlyItsBacklog(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 1}}, r.c.Master("broker-a").Status().Kept)
-		r.liteTopic = "d"
+		r.liteTopic = "later"
 		for range later {
 			time.Sleep(time.Second)
 			require.NoError(t, r.send())
 		}
+		if !s.failover {
+			require.NoError(t, r.c.PowerOff("broker-a", 0))
+			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		}
 		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 1 + later}}, r.c.Master("broker-a").Status().Kept)
 		require.ErrorContains(t, r.fill(), "for consumer group G: consume or skip them")
+		backlog := r.c.Master("broker-a").Status().Kept[0].Messages
 
 		cfg.LiteTopics = s.returnsWithLite
 		r.bind(cfg, "T")
 		consumer(t, r.c, cfg)
 		time.Sleep(2 * time.Hour)
 		require.Equal(t, []string{"waits"}, got.bodies())
+		require.Equal(t, backlog-1, gotLater.Load())
 		require.Empty(t, r.c.Master("broker-a").Status().Kept)
 		require.Zero(t, r.losses.Load())
 	})
@@ -100,5 +115,84 @@ func TestWhatAGroupHasFinishedBeforeItsBindingChangedIsNoLoss(t *testing.T) {
 		require.NoError(t, admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{MaxAge: time.Minute}))
 		time.Sleep(3 * time.Minute)
 		require.EqualValues(t, 1, r.losses.Load())
+	})
+}
+
+// finishBehindUnnamed lets the lite consumer of G finish some messages. Its offsets in the parent stay
+// before them, at the message "waits" without a lite topic.
+func (r *remedyRig) finishBehindUnnamed(messages int) {
+	require.NoError(r.t, r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}).Close())
+	co := r.start(pocketmq.ConsumerConfig{Group: "G"})
+	time.Sleep(time.Second)
+	require.NoError(r.t, co.Close())
+	for id := range 2 {
+		require.NoError(r.t, second(r.p.SendTo(r.t.Context(), queue("T", "broker-a", id), text("T", "waits"))))
+	}
+	r.liteTopic = "a"
+	for range messages {
+		require.NoError(r.t, r.send())
+	}
+	co = r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true})
+	time.Sleep(10 * time.Second)
+	require.NoError(r.t, co.Close())
+}
+
+// passOtherTopic sends twice the limit to topic U, which is consumed. A refusal must end within seconds.
+func (r *remedyRig) passOtherTopic(size int) {
+	consumer(r.t, r.c, pocketmq.ConsumerConfig{Group: "other", Subscriptions: all("U"), Handler: failUntil(time.Now(), new(inbox))})
+	send := func() error {
+		time.Sleep(10 * time.Second)
+		return second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "U", Body: make([]byte, size)}))
+	}
+	for range 2 * smallLimit / size {
+		if send() != nil { // the cleaner keeps room only for the sizes that it has seen
+			require.NoError(r.t, send())
+		}
+	}
+}
+
+// nextBindings are the parents of G after its lite consumer has stopped.
+var nextBindings = map[string]string{"the same parent": "T", "another parent": "V", "no parent": ""}
+
+func (r *remedyRig) rebind(parent string) {
+	admin := r.c.Admin()
+	require.NoError(r.t, admin.CreateTopic(r.t.Context(), pocketmq.TopicConfig{Name: "V"}))
+	update := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: parent, Wildcard: parent != ""}}
+	require.NoError(r.t, admin.UpdateGroup(r.t.Context(), "G", update))
+}
+
+func TestAStoppedGroupKeepsNoFinishedLiteMessageBehindItsOffsetsInTheParent(t *testing.T) {
+	eachInBubble(t, nextBindings, func(t *testing.T, parent string) {
+		r := newRemedyRig(t, nil)
+		r.finishBehindUnnamed(70)
+		require.NoError(t, r.send())
+		r.rebind(parent)
+		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 3}}, r.c.Master("broker-a").Status().Kept)
+		r.passOtherTopic(300 << 10)
+
+		var got inbox
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: got.handler("c")})
+		time.Sleep(time.Minute)
+		require.ElementsMatch(t, []string{"waits", "waits", string(make([]byte, 32<<10))}, got.bodies())
+		require.Zero(t, r.losses.Load())
+	})
+}
+
+func TestAResetKeepsTheLiteMessagesThatAGroupHadFinished(t *testing.T) {
+	eachInBubble(t, nextBindings, func(t *testing.T, parent string) {
+		const finished = 10
+		r := newRemedyRig(t, nil)
+		began := time.Now()
+		r.finishBehindUnnamed(finished)
+		r.rebind(parent)
+		require.Len(t, r.c.Master("broker-a").Status().Kept, 1)
+		require.NoError(t, second(r.c.Admin().ResetOffsets(t.Context(), "G", "T", began)))
+		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 2 + finished}}, r.c.Master("broker-a").Status().Kept)
+		r.passOtherTopic(100 << 10)
+
+		var got inbox
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: got.handler("c")})
+		time.Sleep(time.Minute)
+		require.Len(t, got.bodies(), 2+finished)
 	})
 }

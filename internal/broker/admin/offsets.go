@@ -84,6 +84,18 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	if err := h.Progress.Use(q.Group, lite.Topic(q.Topic).Owner()); err != nil {
 		return nil, err
 	}
+	// The lite topics first, because retention compares them with the parent again after a move there.
+	var err error
+	switch {
+	case q.QueueID >= 0:
+	case bound:
+		targets[protocol.AllQueues], err = h.resetLite(ctx, q, backwardOnly)
+	case h.Meta.Offsets.HasLite(q.Group, q.Topic): // the parent keeps nothing that the group has finished there
+		_, err = h.resetLite(ctx, q, true)
+	}
+	if err != nil {
+		return nil, err
+	}
 	if err := h.ForgetPopped(ctx, func(group, topic string, id int) bool {
 		_, moved := moves[id]
 		return moved && group == q.Group && topic == q.Topic
@@ -93,13 +105,6 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		}
 	}); err != nil {
 		return nil, err
-	}
-	if bound && q.QueueID < 0 {
-		sum, err := h.resetLite(ctx, q, backwardOnly)
-		targets[protocol.AllQueues] = sum
-		if err != nil {
-			return nil, err
-		}
 	}
 	h.Progress.OffsetsSet(q.Group, lite.Topic(q.Topic).Owner())
 	h.Env.Log.Info("consumer group reset", "group", q.Group, "topic", q.Topic, "offsets", targets)

@@ -75,6 +75,13 @@ func (t *Table) Moves() int64 {
 	return t.moves.count
 }
 
+// LastMove returns the number of a group's last move in a queue, or 0 if the history has none.
+func (t *Table) LastMove(group, topic string, queue int) int64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.moves.last[groupQueue{group, topic, queue}]
+}
+
 // GroupDeletedSince reports whether a group, or a name that shares its slot, was deleted after a move.
 func (t *Table) GroupDeletedSince(group string, move int64) bool {
 	t.mu.RLock()

@@ -274,6 +274,13 @@ func (t *Table) TopicsOf(group string) []string {
 	return slices.Sorted(maps.Keys(topics))
 }
 
+// HasLite reports whether a group may have an offset in a lite topic of a parent.
+func (t *Table) HasLite(group, parent string) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.index[allOf(group, parent)] != nil
+}
+
 // OfQueue returns the offsets in a queue, by group.
 func (t *Table) OfQueue(topic string, queue int) map[string]int64 {
 	offsets := make(map[string]int64)

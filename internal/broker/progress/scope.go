@@ -114,10 +114,14 @@ func (s Scope) Counted() []string {
 	return sortedSet(append(slices.Clone(s.Topics), message.RetryTopic(s.Group)))
 }
 
+// CommitsIn reports whether a connected consumer of the group commits in a topic, or in its lite topics.
+func (s Scope) CommitsIn(topic string) bool {
+	return slices.Contains(s.reading, topic) || !s.Broadcasting && slices.Contains(s.subscribed, topic)
+}
+
 // runsWithout reports whether the group has connected consumers, of which none commits in a topic.
 func (s Scope) runsWithout(topic string) bool {
-	reads := slices.Contains(s.reading, topic) || !s.Broadcasting && slices.Contains(s.subscribed, topic)
-	return !reads && (s.Connected || len(s.reading) > 0)
+	return !s.CommitsIn(topic) && (s.Connected || len(s.reading) > 0)
 }
 
 // Positionless reports whether no broker knows how far the group has read.

@@ -36,7 +36,9 @@ type keptMessage struct {
 // queueScan is the kept messages of a queue below an offset. It is immutable.
 type queueScan struct {
 	origin    scanOrigin
-	liteRead  bool // a subscription keeps the messages that have a lite topic
+	liteRead  bool       // a subscription keeps the messages that have a lite topic
+	need      parentNeed // of a group
+	lastMove  int64      // of a group's offset. A reset may make finished messages unfinished
 	from, end int64
 	kept      []keptMessage
 }

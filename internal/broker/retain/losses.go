@@ -90,7 +90,7 @@ func (p *Policy) lostBy(r reader, gone ranges) int64 {
 // have finished. Its consumers may change between the decision to remove such messages and its report.
 func (p *Policy) finishedInLiteTopics(r reader, gone ranges, unfinished selection) (n int64) {
 	parent := r.queue.Topic
-	if !p.Meta.KeepsUnconsumed() || message.IsLightQueue(parent) || !p.mayHaveReadLite(r.group, p.liteQueues()[parent]) {
+	if !p.Meta.KeepsUnconsumed() || !p.mayHaveReadLite(r.group, parent) {
 		return 0
 	}
 	end := gone[len(gone)-1].Max

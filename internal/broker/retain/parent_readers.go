@@ -4,65 +4,90 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// A group keeps nothing in a parent's own queues that it has finished in a lite topic, unless it reads those queues.
+// A parent's own queues keep nothing that a group has finished in a lite topic, unless an ordinary consumer of that group runs.
 
-// narrowParent applies that rule to the readers of a subscription, in place. Its topic has the lite topics of some names.
-func (s *lightScanner) narrowParent(readers []reader, subscription protocol.SubscriptionRecord, names []string) {
-	p, parent := s.policy, subscription.Topic
-	if len(readers) == 0 || !p.Meta.KeepsUnconsumed() || message.IsLightQueue(parent) {
-		return
-	}
-	group := readers[0].group
-	liteRead := p.IsBound(group, parent) && p.HasOnlyLiteClients(group, parent)
-	var needs func(message.View) bool
+// parentNeed is which of its unfinished messages in a parent's own queues a group needs there.
+type parentNeed int
+
+const (
+	needsAll              parentNeed = iota
+	needsOnlyInParent                // the readers of the lite topics count the others; see Policy.IsOnlyInParent
+	needsUnfinishedInLite            // or without a lite topic
+	needsStoredInLite                // the same, but the lite topics have kept the backlog since the subscription began
+)
+
+func (p *Policy) needInParent(s progress.Scope, parent string) parentNeed {
 	switch {
-	case liteRead: // the readers of the lite topics count the other messages
-		needs = func(v message.View) bool { return p.IsOnlyInParent(group, v) }
-	case !p.Meta.HasOffsets(group, parent) && p.mayHaveReadLite(group, names): // its binding has changed
-		needs = func(v message.View) bool {
-			return !p.hasFinishedInLiteTopic(group, v) && !p.hasExpiredUnder(subscription, v)
-		}
-	default:
-		return
+	case !p.Meta.KeepsUnconsumed() || !p.mayHaveReadLite(s.Group, parent):
+		return needsAll
+	case p.IsBound(s.Group, parent) && p.HasOnlyLiteClients(s.Group, parent):
+		return needsOnlyInParent
+	case !p.Meta.HasOffsets(s.Group, parent):
+		return needsStoredInLite
+	case s.CommitsIn(parent) || !p.Meta.Offsets.HasLite(s.Group, parent):
+		return needsAll
 	}
+	return needsUnfinishedInLite
+}
+
+// mayHaveReadLite reports whether a group may have finished messages in the lite topics of a topic. Their expiry deletes its offsets.
+func (p *Policy) mayHaveReadLite(group, parent string) bool {
+	hasBinding := p.Meta.Groups.Lite(group).Parent != ""
+	return !message.IsLightQueue(parent) && (hasBinding || p.Meta.Offsets.HasLite(group, parent))
+}
+
+// narrowParent removes from the readers of a subscription, in place, what their group does not need.
+func (s *lightScanner) narrowParent(readers []reader, scope progress.Scope, subscription protocol.SubscriptionRecord) {
+	need := s.policy.needInParent(scope, subscription.Topic)
 	for i, r := range readers {
-		if r.lag > 0 {
-			readers[i] = s.narrowToNeeded(r, liteRead, needs)
+		if need != needsAll && r.lag > 0 {
+			readers[i] = s.narrowToNeed(r, need, subscription.Since)
 		}
 	}
 }
 
-// narrowToNeeded removes from a group's reader of a parent the messages that it does not need. None may be needed later.
-func (s *lightScanner) narrowToNeeded(r reader, liteRead bool, needs func(message.View) bool) reader {
-	q, key := r.queue, scanKey{r.group, r.queue}
+// narrowToNeed continues the scan for a reader whose subscription began at a time, in Unix milliseconds.
+func (s *lightScanner) narrowToNeed(r reader, need parentNeed, since int64) reader {
+	p, q, key := s.policy, r.queue, scanKey{r.group, r.queue}
 	first, end := max(r.next, s.store.MinOffset(q.Topic, q.ID)), s.store.MaxOffset(q.Topic, q.ID)
-	scan := queueScan{origin: s.policy.originOf(s.store, q), liteRead: liteRead, from: first, end: first}
+	scan := queueScan{origin: p.originOf(s.store, q), need: need, lastMove: p.Meta.Offsets.LastMove(r.group, q.Topic, q.ID), from: first, end: first}
 	known := s.known[key]
-	isSameScan := known.origin == scan.origin && known.liteRead == liteRead
+	isSameScan := known.origin == scan.origin && known.need == need && known.lastMove == scan.lastMove
 	if isSameScan && known.from <= first && known.end <= end {
 		scan.end = max(known.end, first)
 		scan.kept = slices.DeleteFunc(slices.Clone(known.kept), func(m keptMessage) bool { return m.offset < first })
 	}
-	poppedTo, popped := s.policy.Pops.Sparse(pop.Key{Group: r.group, Topic: q.Topic, Queue: q.ID}, first)
+	poppedTo, popped := p.Pops.Sparse(pop.Key{Group: r.group, Topic: q.Topic, Queue: q.ID}, first)
 	s.continueScan(&scan, q, end, maxKeptSingly, func(v message.View) (keptMessage, bool) {
 		isUnfinished := selection{popped, poppedTo}.contains(v.QueueOffset())
-		return keptMessage{offset: v.QueueOffset()}, isUnfinished && needs(v)
+		return keptMessage{offset: v.QueueOffset()}, isUnfinished && p.isNeeded(r.group, v, need, since)
 	})
 	s.next[key] = scan
 	r.listedTo = scan.end
 	return r.keepingOnly(scan, end)
 }
 
-// mayHaveReadLite reports whether a group has any binding, or an offset in one of some lite topics.
-func (p *Policy) mayHaveReadLite(group string, names []string) bool {
-	return p.Meta.Groups.Lite(group).Parent != "" || slices.ContainsFunc(names, func(queue string) bool {
-		_, hasOffset := p.Meta.Offsets.Query(group, queue, 0)
-		return hasOffset
-	})
+func (p *Policy) isNeeded(group string, v message.View, need parentNeed, since int64) bool {
+	switch {
+	case need == needsOnlyInParent:
+		return p.IsOnlyInParent(group, v)
+	case p.hasFinishedInLiteTopic(group, v):
+		return false
+	}
+	wasKeptInLite := need == needsStoredInLite && since > 0 && v.StoreTime() >= since
+	return !wasKeptInLite || p.isEnteringLiteTopic(v) || !p.hasLeftLiteTopic(v)
+}
+
+// isEnteringLiteTopic reports whether a message that is readable in its parent is not yet readable in its lite topic.
+func (p *Policy) isEnteringLiteTopic(v message.View) bool {
+	st, queue := p.Storage.Store(), liteQueueOf(v)
+	offset, named := v.LightOffset(queue)
+	return named && offset >= st.MaxOffset(queue, 0) && offset < st.NextOffset(queue, 0)
 }
 
 // IsOnlyInParent reports whether a group has not got a parent's message from a lite topic, and never would.
@@ -76,13 +101,4 @@ func (p *Policy) hasFinishedInLiteTopic(group string, v message.View) bool {
 	offset, named := v.LightOffset(queue)
 	committed, _ := p.Meta.Offsets.Query(group, queue, 0)
 	return named && offset < committed
-}
-
-// hasExpiredUnder reports whether the lite topic of a parent's message has expired during a subscription that covers it.
-// The expiry has deleted the group's offset, but LiteGate has found the message finished, or has reported it.
-func (p *Policy) hasExpiredUnder(subscription protocol.SubscriptionRecord, v message.View) bool {
-	queue := liteQueueOf(v)
-	offset, named := v.LightOffset(queue)
-	wasSubscribed := subscription.Since > 0 && v.StoreTime() >= subscription.Since
-	return named && wasSubscribed && offset >= p.Storage.Store().NextOffset(queue, 0)
 }

@@ -125,7 +125,7 @@ func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string, sca
 		for _, q := range p.Backlog(s.Group, record.Topic) {
 			add(q, r)
 		}
-		scanner.narrowParent(list[first:], record, liteQueues[record.Topic])
+		scanner.narrowParent(list[first:], s, record)
 		if names := liteQueues[record.Topic]; len(names) > 0 && p.coversLite(s.Group, record.Topic) {
 			r.repeated = !p.ReadsLite(s.Group, record.Topic)
 			readerOf := p.liteReaders(r, record.Topic)

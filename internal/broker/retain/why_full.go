@@ -155,7 +155,7 @@ func (p *Policy) backlogHolders(readers []reader) (list []holder) {
 		case isPlainLightQueue(r.queue.Topic):
 		case !r.expiredAt.IsZero():
 			add(r, r.lag, expiredBacklog)
-		case r.only != nil && p.IsBound(r.group, r.queue.Topic):
+		case r.only != nil && p.ReadsLite(r.group, r.queue.Topic):
 			add(r, r.lag, parentBacklog)
 		default:
 			add(r, r.lag-r.overAge-p.keptForLightQueues(r), plainBacklog)
