@@ -106,8 +106,11 @@ func TestLiteRetentionReportsOrKeepsABacklog(t *testing.T) {
 				}
 				c.sync(wholeSet, "a", "b")
 				want, reported := []string{"a2", "b1"}, 0
-				if mode == "report" {
+				switch mode {
+				case "report":
 					want, reported = nil, 2
+				case "keep while rebound": // the reset replays
+					want = []string{"a1", "a2", "b1"}
 				}
 				assert.Equal(c, want, c.drain())
 				assert.EqualValues(c, reported, lost.Load())
