@@ -196,3 +196,28 @@ func TestAResetKeepsTheLiteMessagesThatAGroupHadFinished(t *testing.T) {
 		require.Len(t, got.bodies(), 2+finished)
 	})
 }
+
+func TestABindingToAnotherParentDoesNotHideABacklogThatTheLiteTopicsLack(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		co := r.start(pocketmq.ConsumerConfig{Group: "G"})
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "a", Body: []byte("waits")})))
+		r.passOtherTopic(32 << 10)
+		r.rebind("V")
+		update := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "T", Wildcard: true}}
+		require.ErrorContains(t, r.c.Admin().UpdateGroup(t.Context(), "G", update), "that the lite topics no longer hold")
+	})
+}
+
+func TestFinishedMessagesThatTheLiteTopicsLackRefuseNoBinding(t *testing.T) {
+	eachInBubble(t, nextBindings, func(t *testing.T, parent string) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}, "ordinary": {"T"}})
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "ordinary", "T")) // it keeps only the parent's queues
+		r.finishBehindUnnamed(5)
+		r.rebind(parent)
+		r.passOtherTopic(32 << 10)
+		r.rebind("T")
+	})
+}

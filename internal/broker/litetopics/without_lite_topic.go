@@ -73,7 +73,7 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 	if parent == "" || s.IsBound(group, parent) {
 		return nil
 	}
-	if s.HasBacklogOnlyInParent(group, parent) {
+	if s.hasBacklogOnlyInParent(group, parent) {
 		return protocol.Errorf(protocol.InvalidParameter, "group %s has a backlog in topic %s that the lite topics no longer hold, so no lite consumer "+
 			"would get it: first consume it without LiteTopics, or skip it (Admin.SkipBacklog)", group, parent)
 	}
@@ -96,6 +96,13 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 		s.Env.Warnings.Warn(apache.NoLiteTopic(), parent)
 	}
 	return nil
+}
+
+// hasBacklogOnlyInParent reports whether a group keeps a message that its lite topic no longer holds. The lite topics
+// keep nothing for a group that has no binding and reads the parent's own queues. It may have got another binding since.
+func (s *Service) hasBacklogOnlyInParent(group, parent string) bool {
+	isMissed := func(v message.View) bool { return s.MissesInLiteTopic(group, v) }
+	return s.Meta.KeepsUnconsumed() && s.Meta.HasOffsets(group, parent) && s.hasStored(group, parent, isMissed)
 }
 
 // skipsUnnamed reports whether no subscription would get a message of a parent that has no lite

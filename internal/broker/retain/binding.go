@@ -41,22 +41,6 @@ func (p *Policy) ReportBinding(group, parent string) {
 	}
 }
 
-// HasBacklogOnlyInParent reports whether a group keeps a message that its lite topic no longer holds.
-// The lite topics keep nothing for a group that has no binding and reads the parent's own queues.
-func (p *Policy) HasBacklogOnlyInParent(group, parent string) bool {
-	if !p.Meta.KeepsUnconsumed() || p.coversLite(group, parent) {
-		return false
-	}
-	for _, q := range p.Backlog(group, parent) {
-		for v := range p.Storage.Messages(parent, q.QueueID, q.Next()) {
-			if p.hasLeftLiteTopic(v) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 func liteQueueOf(v message.View) string {
 	name, _ := message.PropertyBytes(v.Properties(), lite.Property)
 	return lite.Queue(string(v.Topic()), string(name))

@@ -93,7 +93,12 @@ func (p *Policy) isEnteringLiteTopic(v message.View) bool {
 // IsOnlyInParent reports whether a group has not got a parent's message from a lite topic, and never would.
 func (p *Policy) IsOnlyInParent(group string, v message.View) bool {
 	_, named := v.LightOffset(liteQueueOf(v))
-	return !named || !p.hasFinishedInLiteTopic(group, v) && p.hasLeftLiteTopic(v)
+	return !named || p.MissesInLiteTopic(group, v)
+}
+
+// MissesInLiteTopic reports whether a parent's message has left its lite topic before a group has finished it there.
+func (p *Policy) MissesInLiteTopic(group string, v message.View) bool {
+	return !p.hasFinishedInLiteTopic(group, v) && p.hasLeftLiteTopic(v)
 }
 
 func (p *Policy) hasFinishedInLiteTopic(group string, v message.View) bool {
