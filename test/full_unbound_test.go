@@ -221,3 +221,23 @@ func TestFinishedMessagesThatTheLiteTopicsLackRefuseNoBinding(t *testing.T) {
 		r.rebind("T")
 	})
 }
+
+func TestALiteTopicExpiresOnlyOnceItsParentNeedsNoOffsetOfIt(t *testing.T) {
+	eachInBubble(t, nextBindings, func(t *testing.T, parent string) {
+		r := newRemedyRig(t, nil)
+		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{LiteExpiration: 15 * time.Minute}))
+		r.finishBehindUnnamed(10)
+		r.rebind(parent)
+		time.Sleep(30 * time.Minute)
+		require.NoError(t, r.c.PowerOff("broker-a", 0))
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 2}}, r.c.Master("broker-a").Status().Kept)
+
+		r.start(pocketmq.ConsumerConfig{Group: "G"})
+		time.Sleep(5 * time.Minute)
+		var got inbox
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "later", Subscriptions: all("T"), LiteTopics: true, Handler: got.handler("c")})
+		time.Sleep(time.Minute)
+		require.Zero(t, len(got.bodies()), "the lite topic has expired")
+	})
+}

@@ -21,6 +21,8 @@ type LiteGate struct {
 	parent string
 	groups []liteSubscriber
 	awaits bool // see Policy.awaitsSubscription
+	// inParent has the groups with offsets both in the parent's own queues and in its lite topics.
+	inParent map[string]parentProgress
 }
 
 // liteSubscriber is a group whose subscription covers the lite topics of a parent.
@@ -31,12 +33,16 @@ type liteSubscriber struct {
 
 // LiteGate returns the gate for the present subscriptions.
 func (p *Policy) LiteGate(parent string) LiteGate {
-	g, all := LiteGate{policy: p, parent: parent}, make(readership)
+	g, all := LiteGate{policy: p, parent: parent, inParent: make(map[string]parentProgress)}, make(readership)
 	for s := range p.ScopesIn(parent) {
 		p.noteReadership(all, s)
 		if r := p.Subscriptions(s).Of(parent); r.State != "" && p.coversLite(s.Group, parent) {
 			subscriber := p.subscriber(s.Group, r)
 			g.groups = append(g.groups, liteSubscriber{subscriber, p.liteReaders(subscriber, parent)})
+		}
+		hasBothOffsets := p.Meta.HasOffsets(s.Group, parent) && p.Meta.Offsets.HasLite(s.Group, parent)
+		if hasBothOffsets && p.Meta.KeepsUnconsumed() {
+			g.inParent[s.Group] = p.progressInParent(s.Group, parent)
 		}
 	}
 	g.awaits = p.awaitsSubscription(all, parent)
@@ -61,6 +67,9 @@ func (p *Policy) liteReaders(subscriber reader, parent string) func(queue string
 
 // Allows reports whether a lite topic may be deleted, and what the groups would lose.
 func (g LiteGate) Allows(queue string) (lost []Backlog, ok bool) {
+	if g.isAheadOfParent(queue) {
+		return nil, false
+	}
 	for _, s := range g.groups {
 		r := s.readerOf(queue)
 		inFlight := g.policy.Queue(progress.Scope{Group: r.group}, queue, 0).InFlight
@@ -72,6 +81,19 @@ func (g LiteGate) Allows(queue string) (lost []Backlog, ok bool) {
 		}
 	}
 	return lost, !g.awaits || !g.policy.hasDurable(store.QueueID{Topic: queue}, 0)
+}
+
+// isAheadOfParent reports whether a group has finished a stored message only in its lite topic.
+// Without that offset, the parent would keep the message again.
+func (g LiteGate) isAheadOfParent(queue string) bool {
+	first := g.policy.Storage.Store().MinOffset(queue, 0)
+	for group, inParent := range g.inParent {
+		committed, _ := g.policy.Meta.Offsets.Query(group, queue, 0)
+		if inParent.firstUnread(store.QueueID{Topic: queue}, first, committed) < committed {
+			return true
+		}
+	}
+	return false
 }
 
 // Report reports results of Allows, once for each group.
