@@ -197,7 +197,8 @@ func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 }
 
 // DeleteGroupKeepingOffsets is DeleteGroup, except that a new consumer group of the same name resumes
-// at the old offsets, and waits for the retries of popped messages that are still stored.
+// at the old offsets, and waits for the retries of popped messages that are still stored. A durable
+// topic that had no other subscription keeps all of its stored messages until then.
 // Java: deleteSubscriptionGroup without removeOffset.
 func (a *Admin) DeleteGroupKeepingOffsets(ctx context.Context, group string) error {
 	if err := a.requireGroup(ctx, group); err != nil {
