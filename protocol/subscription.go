@@ -28,6 +28,9 @@ type SubscriptionRecord struct {
 	// Since is when the subscription began, in Unix milliseconds, or 0 if that is unknown. A queue
 	// without a committed offset starts no later than at its first message after that.
 	Since int64 `json:"since,omitempty"`
+	// WasBound records that the group's binding to this parent has ended. The expiry of its lite
+	// topics deletes the offsets that would show what it has finished there.
+	WasBound bool `json:"wasBound,omitempty"`
 	// UnusedMillis is how long the group's consumers have run since one of them read the topic.
 	UnusedMillis int64 `json:"unusedMillis,omitempty"`
 	// Version is the time of the last change in Unix milliseconds, raised above every earlier

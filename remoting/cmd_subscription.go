@@ -34,4 +34,5 @@ func subscriptionRecord(o object, r *protocol.SubscriptionRecord) {
 	o.text("topic", &r.Topic)
 	o.long("unusedMillis", &r.UnusedMillis)
 	o.long("version", &r.Version)
+	o.bool("wasBound", &r.WasBound)
 }

@@ -241,3 +241,22 @@ func TestALiteTopicExpiresOnlyOnceItsParentNeedsNoOffsetOfIt(t *testing.T) {
 		require.Zero(t, len(got.bodies()), "the lite topic has expired")
 	})
 }
+
+func TestExpiredLiteTopicsLeaveNoBacklogAfterTheirGroupLeaves(t *testing.T) {
+	eachInBubble(t, nextBindings, func(t *testing.T, parent string) {
+		r := newRemedyRig(t, nil)
+		r.liteTopic = "a"
+		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{LiteExpiration: 15 * time.Minute}))
+		co := r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true})
+		for range 10 {
+			require.NoError(t, r.send())
+		}
+		time.Sleep(20 * time.Minute)
+		require.NoError(t, co.Close())
+		r.rebind(parent)
+		require.NoError(t, r.send())
+		require.NoError(t, r.c.PowerOff("broker-a", 0))
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 1}}, r.c.Master("broker-a").Status().Kept)
+	})
+}

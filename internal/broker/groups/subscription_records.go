@@ -69,6 +69,10 @@ func MergeRecord(a, b protocol.SubscriptionRecord) protocol.SubscriptionRecord {
 	if supersedes(b, a) {
 		a, b = b, a
 	}
+	if a.State != protocol.SubscriptionDeleted && b.State != protocol.SubscriptionDeleted {
+		a.WasBound = a.WasBound || b.WasBound
+		b.WasBound = a.WasBound
+	}
 	if b.State == protocol.SubscriptionDeclared && a.State != protocol.SubscriptionDeleted {
 		b.Version = a.Version
 		return b
@@ -122,6 +126,7 @@ func NextRecord(old protocol.SubscriptionRecord, state protocol.SubscriptionStat
 		next.Since = now.UnixMilli()
 	default: // also after an expiry, a consumer that returns skips nothing that is left
 		next.Since, next.FromStart = old.Since, old.FromStart
+		next.WasBound = old.WasBound
 	}
 	next.FromStart = next.FromStart || state == protocol.SubscriptionDeclared
 	return next

@@ -55,6 +55,7 @@ func (s *Service) beginBinding(ctx context.Context, group, parent string) (done 
 		}
 	}
 	s.ReportBinding(group, parent)
+	s.RecordUnbinding(group, parent)
 	return done, nil
 }
 

@@ -16,6 +16,17 @@ import (
 // IsBound reports whether a group may read the lite topics of a topic.
 func (t *Tracker) IsBound(group, topic string) bool { return t.Meta.Groups.Lite(group).Parent == topic }
 
+// RecordUnbinding precedes an update that gives a group a parent, which may be "". That update saves the record.
+func (t *Tracker) RecordUnbinding(group, next string) {
+	parent := t.Meta.Groups.Lite(group).Parent
+	r := t.Records(group).Of(parent)
+	isSubscribed := r.State != "" && r.State != protocol.SubscriptionDeleted
+	if parent != next && isSubscribed {
+		r.WasBound = true
+		_, _ = t.put(group, r) // only a new subscription is refused
+	}
+}
+
 // committedOrBound returns the topics in which a group has a committed offset, and its parent. With
 // a topic, it returns at most that one.
 func (t *Tracker) committedOrBound(group, topic string) []string {

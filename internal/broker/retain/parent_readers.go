@@ -35,10 +35,9 @@ func (p *Policy) needInParent(s progress.Scope, parent string) parentNeed {
 	return needsUnfinishedInLite
 }
 
-// mayHaveReadLite reports whether a group may have finished messages in the lite topics of a topic. Their expiry deletes its offsets.
+// mayHaveReadLite reports whether a group may have finished messages in the lite topics of a topic.
 func (p *Policy) mayHaveReadLite(group, parent string) bool {
-	hasBinding := p.Meta.Groups.Lite(group).Parent != ""
-	return !message.IsLightQueue(parent) && (hasBinding || p.Meta.Offsets.HasLite(group, parent))
+	return p.IsBound(group, parent) || p.Records(group).Of(parent).WasBound || p.Meta.Offsets.HasLite(group, parent)
 }
 
 // narrowParent removes from the readers of a subscription, in place, what their group does not need.
