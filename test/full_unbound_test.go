@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,9 +12,16 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
+// awaitKept waits until the backlog of G is a number of messages. After a burst, its outcomes may wait for the cleaner.
+func (r *remedyRig) awaitKept(messages int64) {
+	want := pocketmq.KeptMessages{Group: "G", Topic: "T", Messages: messages}
+	isReached := func() bool { return slices.Contains(r.c.Master("broker-a").Status().Kept, want) }
+	require.Eventually(r.t, isReached, time.Minute, time.Second)
+}
+
 func TestAGroupThatLeavesItsParentKeepsOnlyItsBacklog(t *testing.T) {
 	const (
-		finished = 70 // of 32 KiB, which is most of the room
+		finished = 50 // of 32 KiB. With the later ones, they exceed the room
 		later    = 40
 	)
 	type scenario struct {
@@ -52,7 +60,7 @@ func TestAGroupThatLeavesItsParentKeepsOnlyItsBacklog(t *testing.T) {
 			r.liteTopic = []string{"a", "b", "c"}[i%3]
 			require.NoError(t, r.send())
 		}
-		time.Sleep(time.Second)
+		r.awaitKept(1)
 		if s.namesExpire {
 			require.NoError(t, admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{LiteExpiration: 15 * time.Minute}))
 			time.Sleep(20 * time.Minute)
@@ -133,7 +141,7 @@ func (r *remedyRig) finishBehindUnnamed(messages int) {
 		require.NoError(r.t, r.send())
 	}
 	co = r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true})
-	time.Sleep(10 * time.Second)
+	r.awaitKept(2)
 	require.NoError(r.t, co.Close())
 }
 
@@ -164,7 +172,7 @@ func (r *remedyRig) rebind(parent string) {
 func TestAStoppedGroupKeepsNoFinishedLiteMessageBehindItsOffsetsInTheParent(t *testing.T) {
 	eachInBubble(t, nextBindings, func(t *testing.T, parent string) {
 		r := newRemedyRig(t, nil)
-		r.finishBehindUnnamed(70)
+		r.finishBehindUnnamed(50)
 		require.NoError(t, r.send())
 		r.rebind(parent)
 		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 3}}, r.c.Master("broker-a").Status().Kept)
