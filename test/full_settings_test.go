@@ -199,6 +199,36 @@ func TestAFullBrokerRefusesQueuesWhoseOffsetsDoNotFit(t *testing.T) {
 	})
 }
 
+// A measurement that overlaps sends sees their bytes, and the ledger counts them too until the next one.
+func TestABurstDuringAMeasurementRefusesNoSettings(t *testing.T) {
+	eachInBubble(t, map[string]func(r settingsRig) error{
+		"consumer": func(r settingsRig) error { return r.start("new", "other") },
+		"queues": func(r settingsRig) error {
+			return r.c.Admin().UpdateTopic(r.t.Context(), "other", pocketmq.TopicUpdate{ReadQueues: new(16)})
+		},
+		"send to a new topic": func(r settingsRig) error {
+			return second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "new", Body: []byte("x")}))
+		},
+	}, func(t *testing.T, create func(settingsRig) error) {
+		const measurement = 100 * time.Millisecond
+		r := newSettingsRig(t, func(cfg *pocketmq.ClusterConfig) {
+			broker := &cfg.Groups[0].Config
+			freeBytes := broker.FreeBytes
+			broker.FreeBytes = func(dir string) (int64, error) {
+				time.Sleep(measurement)
+				return freeBytes(dir)
+			}
+		})
+		r.declareGroups(60, "other")
+		time.Sleep(time.Minute + measurement*3/2)
+		for r.free() > 2<<20 {
+			require.NoError(t, r.send())
+		}
+		time.Sleep(measurement * 3 / 2)
+		require.NoError(t, create(r))
+	})
+}
+
 func TestARefusedSubscriptionKeepsNothing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newSettingsRig(t)

@@ -194,6 +194,7 @@ func (b *Broker) wireFeatures() {
 	b.wireSending(log, deleted)
 	b.wireConsuming(log, deleted, scanner)
 	b.wireAdministration(deleted, scanner)
+	b.meta.RemeasureRefusals(b.mux)
 	b.wireCatchUp()
 	b.stats.Requests = b.mux.Measure()
 	b.wireStorageHooks()

@@ -1,12 +1,16 @@
 package metadata
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -183,4 +187,31 @@ func (m *Metadata) admit(g growth) error {
 	const marginKiB = 16 // files grow by blocks, and a call may make several changes
 	return protocol.Errorf(protocol.SystemError, "%s %s %s %s: free %d KiB of disk space, %s",
 		protocol.RemarkDiskFull, m.env.Name, remark.NoRoomForNew, &g, (full.Min-full.Free)>>10+marginKiB, remedy)
+}
+
+// remeasureTimeout is how long a refused request waits for a measurement.
+const remeasureTimeout = 500 * time.Millisecond
+
+// RemeasureRefusals makes the handlers repeat a request that the tables have refused, after a new measurement.
+// The last one may count a burst of sends twice, and the tables cannot wait under their locks. It must follow
+// the registration of the handlers.
+func (m *Metadata) RemeasureRefusals(mux node.Mux) {
+	for code, route := range mux {
+		serve := route.Serve
+		route.Serve = func(ctx context.Context, s *node.Session, q protocol.Request) (any, error) {
+			resp, err := serve(ctx, s, q)
+			isRefused := err != nil && strings.Contains(protocol.AsError(err).Remark, remark.NoRoomForNew)
+			if !isRefused || q.Info().Oneway || m.remeasure(ctx) != nil {
+				return resp, err
+			}
+			return serve(ctx, s, q)
+		}
+		mux[code] = route
+	}
+}
+
+func (m *Metadata) remeasure(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, remeasureTimeout)
+	defer cancel()
+	return m.storage.Store().Measure(ctx)
 }
