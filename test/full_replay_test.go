@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -20,10 +21,11 @@ func TestAReplayOfAFullDiskSurvivesAnOutage(t *testing.T) {
 		light          bool
 		messages, body int
 	}
-	eachInBubble(t, map[string]history{
-		"light queues":   {light: true, messages: 1000, body: 16 << 10},
-		"small messages": {messages: 80_000, body: 1},
-	}, func(t *testing.T, tc history) {
+	histories := map[string]history{"light queues": {light: true, messages: 1000, body: 16 << 10}}
+	if testenv.Long() { // it takes a minute
+		histories["small messages"] = history{messages: 80_000, body: 1}
+	}
+	eachInBubble(t, histories, func(t *testing.T, tc history) {
 		r := newDeficitRig(t)
 		var failing atomic.Bool
 		handler := func(context.Context, []*pocketmq.MessageExt) error {
