@@ -133,7 +133,7 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 		a.mu.Unlock()
 		// The ledger counts the cleaner's copies at once, but only a measurement sees the files that it has deleted.
 		isDeletion := opt.purpose() == ForCleaning && b.compacts == nil
-		mayFit := (opt.purpose() == ForMessage || isDeletion) && !b.remeasured && a.guard.ledger.overestimates()
+		mayFit := (opt.purpose() == ForMessage || isDeletion) && !b.remeasured && a.guard.ledger.mayGainRoom()
 		if mayFit && a.guard.awaitMeasurement(ctx, remeasureTimeout) == nil {
 			b.remeasured = true
 			return a.appendBatch(ctx, b, wait, opt)

@@ -100,6 +100,8 @@ const (
 	refusalMillis = 10_000
 )
 
+func (r refusal) isRecent() bool { return nowMillis()-r.at <= refusalMillis }
+
 // admit counts a batch that ends at a position, or refuses it.
 func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	p := opt.purpose()
@@ -156,11 +158,12 @@ func (l *ledger) unseenLocked() (sum admitted) {
 	return sum
 }
 
-// overestimates reports whether a measurement may find room for a refused message.
-func (l *ledger) overestimates() bool {
+// mayGainRoom reports whether a measurement may find room for a refused message, or delete files for it.
+func (l *ledger) mayGainRoom() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.unseenLocked().end > 0 || l.mu.metadata.unseen > 0 || l.stateLocked().uncountedDebt > 0
+	overestimates := l.unseenLocked().end > 0 || l.mu.metadata.unseen > 0 || l.stateLocked().uncountedDebt > 0
+	return overestimates || l.mu.refusal.isRecent()
 }
 
 func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
@@ -384,7 +387,7 @@ func (l *ledger) demands(fanOut int64) demands {
 	l.mu.fanOut = max(l.mu.fanOut, fanOut)
 	d := demands{borrowed: l.mu.step.borrowed, stepEnd: l.mu.step.end, fanOut: l.mu.fanOut, keyDensity: l.mu.keyDensity}
 	d.metadataGrows = l.mu.metadata.unseen > 0
-	if nowMillis()-l.mu.refusal.at <= refusalMillis {
+	if l.mu.refusal.isRecent() {
 		d.refused = l.mu.refusal.extra
 	}
 	return d

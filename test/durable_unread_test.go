@@ -34,11 +34,15 @@ type unreadRig struct {
 	handled atomic.Int64
 }
 
-func newUnreadRig(t *testing.T) *unreadRig {
+func newUnreadRig(t *testing.T, changes ...func(*pocketmq.BrokerConfig)) *unreadRig {
 	r := &unreadRig{t: t}
+	broker := pocketmq.BrokerConfig{MaxBytes: unreadLimit}
+	for _, change := range changes {
+		change(&broker)
+	}
 	r.c = run(t, pocketmq.ClusterConfig{
 		Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 2, "U": 1}, OnEvent: r.events.add,
-		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{MaxBytes: unreadLimit}}},
+		Groups: pair(0, broker),
 	})
 	r.p = producer(t, r.c, pocketmq.ProducerConfig{Group: "P",
 		CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -205,22 +206,42 @@ func TestAFullBrokerNamesItsSubscriptionsAndFreesDeletedOnes(t *testing.T) {
 	})
 }
 
-func TestADrainedBrokerAdvisesToRepeatALargeSend(t *testing.T) {
+// drainForLargeSend leaves consumed messages that take the room of a large one, and returns a call that sends that once.
+func (r *unreadRig) drainForLargeSend() func() error {
+	r.consume(pocketmq.ConsumerConfig{Group: "G"})
+	r.pass(pocketmq.Message{})
+	time.Sleep(time.Minute)
+	large := pocketmq.Message{Topic: "T", Body: make([]byte, 700<<10)}
+	_, _ = rand.Read(large.Body)
+	p := producer(r.t, r.c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+	return func() error { return second(p.Send(r.t.Context(), new(large))) }
+}
+
+func TestADrainedBrokerMakesRoomForALargeSend(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newUnreadRig(t)
-		r.consume(pocketmq.ConsumerConfig{Group: "G"})
-		r.pass(pocketmq.Message{})
-		time.Sleep(time.Minute)
-		large := pocketmq.Message{Topic: "T", Body: make([]byte, 700<<10)}
-		_, _ = rand.Read(large.Body)
-		p := producer(t, r.c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
-		require.ErrorContains(t, second(p.Send(t.Context(), new(large))), "try again")
-		time.Sleep(time.Second)
-		assert.NoError(t, second(p.Send(t.Context(), new(large))))
+		send := newUnreadRig(t).drainForLargeSend()
+		assert.NoError(t, send())
 	})
 }
 
-// The journals, the backups and the reserve would otherwise keep their size until a restart.
+func TestASlowBrokerAdvisesToRepeatALargeSend(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var measurement atomic.Int64
+		r := newUnreadRig(t, func(cfg *pocketmq.BrokerConfig) {
+			cfg.FreeBytes = func(string) (int64, error) {
+				time.Sleep(time.Duration(measurement.Load()))
+				return 1 << 40, nil
+			}
+		})
+		send := r.drainForLargeSend()
+		measurement.Store(int64(time.Second))
+		require.ErrorContains(t, send(), "try again")
+		measurement.Store(0)
+		time.Sleep(time.Second)
+		assert.NoError(t, send())
+	})
+}
+
 func TestDeletedGroupsFreeTheirSpace(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newUnreadRig(t)
