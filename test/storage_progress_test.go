@@ -424,16 +424,22 @@ func TestAResponseToACheckWaitsForSpace(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1},
 			Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
+		responded, respond := context.WithCancel(t.Context())
+		defer respond()
 		commitOnAFullDisk := func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+			time.Sleep(time.Second) // the commit would fit while a periodic task has borrowed the reserve
+			defer respond()
 			return pocketmq.TransactionCommit, c.FullDisk("broker-a", 0, true)
 		}
 		undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
 		p := producer(t, c, pocketmq.ProducerConfig{CheckTransaction: commitOnAFullDisk})
 		require.NoError(t, second(p.SendInTransaction(t.Context(), text("T", "order"), undecided)))
 		in := receiving(t, c, "T")
-		time.Sleep(10 * time.Minute)
+		<-responded.Done()
+		time.Sleep(time.Second)
 		require.Empty(t, in.bodies())
 		require.NoError(t, p.Close()) // so that no further check decides it
+		time.Sleep(10 * time.Minute)
 		require.NoError(t, c.FullDisk("broker-a", 0, false))
 		time.Sleep(15 * time.Second)
 		assert.Equal(t, []string{"order"}, in.bodies())
