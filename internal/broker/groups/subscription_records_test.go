@@ -20,6 +20,10 @@ func TestTwoBrokersAgreeOnAMergedRecord(t *testing.T) {
 				r.FromStart, r.UnusedMillis = true, 0
 			}
 			all = append(all, r)
+			if state != protocol.SubscriptionDeleted {
+				r.WasBound = true
+				all = append(all, r)
+			}
 		}
 	}
 	for _, a := range all {
@@ -27,6 +31,9 @@ func TestTwoBrokersAgreeOnAMergedRecord(t *testing.T) {
 			merged := MergeRecord(a, b)
 			assert.Equal(t, merged, MergeRecord(b, a), "%v, %v", a, b)
 			assert.Equal(t, merged, MergeRecord(merged, a), "%v, %v", a, b)
+			if a.WasBound && b.State != protocol.SubscriptionDeleted {
+				assert.True(t, merged.WasBound, "%v, %v", a, b)
+			}
 			if a.State == protocol.SubscriptionDeclared && merged.State != a.State {
 				assert.Equal(t, protocol.SubscriptionRecord{State: protocol.SubscriptionDeleted, Version: 2, UnusedMillis: b.UnusedMillis}, b)
 			}
