@@ -225,18 +225,27 @@ func TestADrainedBrokerMakesRoomForALargeSend(t *testing.T) {
 }
 
 func TestASlowBrokerAdvisesToRepeatALargeSend(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var measurement atomic.Int64
+	type scenario struct {
+		slowMeasurement int64 // the first after the send is 1
+		advice          string
+	}
+	eachInBubble(t, map[string]scenario{
+		"before the deletion": {1, "awaits its deletion, so try again"},
+		"after the deletion":  {2, "try again, or raise the limit"},
+	}, func(t *testing.T, s scenario) {
+		var untilSlow atomic.Int64
 		r := newUnreadRig(t, func(cfg *pocketmq.BrokerConfig) {
 			cfg.FreeBytes = func(string) (int64, error) {
-				time.Sleep(time.Duration(measurement.Load()))
+				if untilSlow.Add(-1) == 0 {
+					time.Sleep(time.Second)
+				}
 				return 1 << 40, nil
 			}
 		})
 		send := r.drainForLargeSend()
-		measurement.Store(int64(time.Second))
-		require.ErrorContains(t, send(), "try again")
-		measurement.Store(0)
+		time.Sleep(time.Millisecond) // past the periodic measurement
+		untilSlow.Store(s.slowMeasurement)
+		require.ErrorContains(t, send(), s.advice)
 		time.Sleep(time.Second)
 		assert.NoError(t, send())
 	})

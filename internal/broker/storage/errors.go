@@ -39,9 +39,9 @@ func (s *Storage) Refusal(err error) string {
 	}
 	why := s.hooks.Load().WhyFull()
 	if full.Max > 0 {
-		use := ""
-		if why != "" {
-			use = " to deliver and move its messages"
+		use := " to deliver and move its messages"
+		if why == "" { // the files that took the room may be deleted by now
+			use, why = "", "; try again, or raise the limit"
 		}
 		return fmt.Sprintf("%s refuses sends: %s takes %d of at most %d KiB (BrokerConfig.MaxBytes), and %d KiB must stay free%s; reads continue%s",
 			s.cfg.Broker, full.Dir, full.Used>>10, full.Max>>10, full.Min>>10, use, why)
