@@ -223,7 +223,8 @@ type BrokerConfig struct {
 	// FreeBytes returns the free space of a directory's disk; nil queries the
 	// operating system. It runs on its own goroutine, one call at a time. While it
 	// fails, panics or blocks, no send is refused. Close waits 10 s for it and then
-	// returns ErrHandlersRunning. In a Cluster it needs ClusterConfig.Dir.
+	// returns ErrHandlersRunning. In a Cluster it needs ClusterConfig.Dir. The default of
+	// MinFreeBytes still follows the real disk's size, so set that too to simulate a small disk.
 	FreeBytes func(dir string) (int64, error)
 
 	// UpdatableKeys lists the settings that mqadmin updateBrokerConfig may change [none]:
