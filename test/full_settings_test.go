@@ -128,7 +128,7 @@ func TestNewSettingsLeaveTheRoomForDelivery(t *testing.T) {
 		r.fill()
 		var err error
 		created := 0
-		for ; err == nil && created < 1000; created++ {
+		for ; err == nil && r.free() > 0; created++ {
 			err = create(r, fmt.Sprintf("%0100d", created))
 		}
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
