@@ -16,7 +16,7 @@ import (
 //
 // Errors: ErrInvalidConfig for any other message; ErrIllegalOperation while the group has
 // no retry queues, or only consumers that read no retry topic, such as a PullConsumer with
-// Assign or Java's lite pull consumers; ErrNotFound, ErrUnreachable, ErrTimeout.
+// Assign or Java's lite pull consumers; ErrDiskFull, ErrNotFound, ErrUnreachable, ErrTimeout.
 func (a *Admin) ResendDeadLetter(ctx context.Context, m *MessageExt) error {
 	return a.withTimeout(ctx, "resend dead letter", func(ctx context.Context) error {
 		if m == nil || !strings.HasPrefix(m.Queue.Topic, message.DLQPrefix) {
@@ -32,9 +32,8 @@ func (a *Admin) ResendDeadLetter(ctx context.Context, m *MessageExt) error {
 // error. AdminConfig.Timeout limits each request. Errors: those of DeadLetters and
 // ResendDeadLetter; ErrNotFound for an unknown ID, before anything is resent.
 //
-// A resend stores a copy, so a full broker resends only a part and returns ErrDiskFull. Call it
-// again later: room returns some seconds after that part is consumed. The first parts are small, and
-// dead letters that have waited for space are added meanwhile. A resent message keeps its
+// A resend stores a copy, so a full broker may resend only one and return ErrDiskFull until that
+// dead letter is deleted. Use ResendAndDeleteDeadLetters there. A resent message keeps its
 // ReconsumeTimes, to which the resend adds one. If it had used all attempts, it gets one more.
 func (a *Admin) ResendDeadLetters(ctx context.Context, group string, ids []string) ([]string, error) {
 	return a.resolveDeadLetters(ctx, "resend", group, ids, admin.Resolution{Resend: true})
@@ -55,6 +54,8 @@ func (a *Admin) DeleteDeadLetters(ctx context.Context, group string, ids []strin
 
 // ResendAndDeleteDeadLetters is ResendDeadLetters, and deletes each dead letter after its resend. A
 // message that fails again becomes a new one. After an error, some may be resent and not deleted.
+// Repeat it after ErrDiskFull: room returns some seconds after the resent messages are consumed, and
+// dead letters that have waited for space are added meanwhile.
 func (a *Admin) ResendAndDeleteDeadLetters(ctx context.Context, group string, ids []string) ([]string, error) {
 	return a.resolveDeadLetters(ctx, "resend and delete", group, ids, admin.Resolution{Resend: true, Delete: true})
 }

@@ -186,7 +186,7 @@ func (c *SimpleConsumer) Messages(ctx context.Context) iter.Seq2[*ReceivedMessag
 // are acknowledged. RocketMQ's broker does not report expired receipts.
 //
 // Repeating an Ack succeeds while the master remembers the first. After a restart or failover it
-// may give ErrInvalidReceipt, although the message is finished.
+// may give ErrInvalidReceipt, although the message is finished. Repeat it after ErrDiskFull.
 func (c *SimpleConsumer) Ack(ctx context.Context, msgs ...*ReceivedMessage) error {
 	acks := make([]protocol.Ack, len(msgs))
 	for i, m := range msgs {

@@ -301,17 +301,35 @@ func (h *fullHistory) deleteDeadLetters() {
 // So can the outcomes of the group's retries, which a resend waits for.
 func (h *fullHistory) resendDeadLetters() {
 	for _, g := range h.groups {
-		h.allowRepeats(g)
-		hasRetries := h.keptIn(g, message.RetryTopic(g.name)) > 0
-		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, nil)
-		if len(resent) > 0 {
-			h.rec.Op("resend %d dead letters of group %s: %v", len(resent), g.name, err)
+		if onlyNewest := h.rng.IntN(2) == 0; onlyNewest {
+			h.resend(g, h.deadLetterIDs(g, pocketmq.Query{}))
+		} else {
+			h.resend(g, nil)
 		}
-		if errors.Is(err, pocketmq.ErrDiskFull) && (!h.bounded || hasRetries) {
-			continue
-		}
-		require.NoError(h.t, err, "resend dead letters")
 	}
+}
+
+func (h *fullHistory) resend(g *fullGroup, ids []string) {
+	h.allowRepeats(g)
+	hasRetries := h.keptIn(g, message.RetryTopic(g.name)) > 0
+	resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, ids)
+	if len(resent) > 0 {
+		h.rec.Op("resend %d dead letters of group %s: %v", len(resent), g.name, err)
+	}
+	if errors.Is(err, pocketmq.ErrDiskFull) && (!h.bounded || hasRetries) {
+		return
+	}
+	require.NoError(h.t, err, "resend dead letters")
+}
+
+// deadLetterIDs returns nil, which stands for all, if the group has none.
+func (h *fullHistory) deadLetterIDs(g *fullGroup, q pocketmq.Query) (ids []string) {
+	letters, err := h.c.Admin().DeadLetters(h.t.Context(), g.name, q)
+	require.NoError(h.t, err)
+	for _, m := range letters {
+		ids = append(ids, m.MsgID)
+	}
+	return ids
 }
 
 // resendsAreSlow reports a broker so far above its limit that it searches very many small index
@@ -323,11 +341,7 @@ func (h *fullHistory) resendDuringFaults() {
 	for _, g := range h.groups {
 		var ids []string // nil = all
 		if h.resendsAreSlow() {
-			oldest, err := h.c.Admin().DeadLetters(h.t.Context(), g.name, pocketmq.Query{OldestFirst: true, Max: 100})
-			require.NoError(h.t, err)
-			for _, m := range oldest {
-				ids = append(ids, m.MsgID)
-			}
+			ids = h.deadLetterIDs(g, pocketmq.Query{OldestFirst: true, Max: 100})
 		}
 		h.allowRepeats(g)
 		resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, ids)

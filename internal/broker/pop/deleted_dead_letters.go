@@ -22,14 +22,15 @@ type Deleted struct {
 }
 
 // Has reports whether a stored record is a deleted dead letter.
-func (d Deleted) Has(record []byte) (deleted bool) {
+func (d Deleted) Has(record []byte) bool {
 	v := message.View(record)
-	if !message.IsDLQTopic(string(v.Topic())) {
-		return false
-	}
-	k, offset := Key{protocol.DeletedLettersGroup, string(v.Topic()), int(v.QueueID())}, v.QueueOffset()
-	d.State.view(k, func(q *queue) { deleted = offset < q.next && q.find(offset) == nil })
-	return deleted || offset < d.First(k.Topic, k.Queue)
+	return message.IsDLQTopic(string(v.Topic())) && d.HasOffset(string(v.Topic()), int(v.QueueID()), v.QueueOffset())
+}
+
+// HasOffset reports whether the dead letter at an offset of a queue is deleted.
+func (d Deleted) HasOffset(topic string, id int, offset int64) (deleted bool) {
+	d.State.view(Key{protocol.DeletedLettersGroup, topic, id}, func(q *queue) { deleted = offset < q.next && q.find(offset) == nil })
+	return deleted || offset < d.First(topic, id)
 }
 
 // First returns the offset below which all dead letters of a queue are deleted. It is 0 for other queues.

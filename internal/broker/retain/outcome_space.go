@@ -34,7 +34,8 @@ type replacements struct {
 
 type replacement struct {
 	reader
-	at time.Time
+	offset int64 // of the replaced record in its own queue
+	at     time.Time
 }
 
 // Replace returns the last purpose to try for a group's outcome that releases the message at a position.
@@ -60,7 +61,7 @@ func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo fu
 	if !ok {
 		return store.ForOutcome, nil
 	}
-	started := &replacement{own, time.Now()}
+	started := &replacement{own, message.View(v).QueueOffset(), time.Now()}
 	r.last = started
 	purpose := store.ForReplacement
 	// A further outcome need not grow. A resend does, so it waits until the group has finished the earlier ones.
@@ -116,15 +117,23 @@ func (p *Policy) readersOfQueueLocked(queue store.QueueID) []reader {
 }
 
 func (p *Policy) awaitsReleaseLocked(last replacement) bool {
+	if time.Since(last.at) >= maxRelease {
+		return false
+	}
 	for _, now := range p.readersOfQueueLocked(last.queue) {
-		if now.group == last.group && now.next == last.next {
-			return time.Since(last.at) < maxRelease
+		switch {
+		case now.group != last.group:
+		case now.keepsDeadLetters():
+			return !p.Deleted.HasOffset(now.queue.Topic, now.queue.ID, last.offset)
+		case now.next == last.next:
+			return true
 		}
 	}
 	return false
 }
 
-// onlyReaderLocked returns the group's reader for which v is the first unfinished message, unless another group keeps v.
+// onlyReaderLocked returns the group's reader that can release v at once, unless another group keeps v.
+// A commit releases only the first unfinished message of a queue, but a deletion releases any dead letter.
 func (p *Policy) onlyReaderLocked(group string, v message.View) (own reader, ok bool) {
 	for queue, offset := range placesOf(v) {
 		for _, one := range p.readersOfQueueLocked(queue) {
@@ -133,7 +142,7 @@ func (p *Policy) onlyReaderLocked(group string, v message.View) (own reader, ok 
 			case !one.spares(offset) || first > offset:
 			case one.group != group:
 				return reader{}, false
-			case first == offset:
+			case first == offset, one.keepsDeadLetters() && !p.Deleted.Has(v):
 				own, ok = one, true
 			}
 		}

@@ -54,9 +54,12 @@ func (r reader) spares(offset int64) bool {
 	return !r.expired && isWithin && isSelected
 }
 
+// keepsDeadLetters reports whether r stands for the dead letters of its group, which only a deletion finishes.
+func (r reader) keepsDeadLetters() bool { return r.queue.Topic == message.DLQTopic(r.group) }
+
 // finisher returns the group whose POP state has what r has finished after next.
 func (r reader) finisher() string {
-	if r.queue.Topic == message.DLQTopic(r.group) {
+	if r.keepsDeadLetters() {
 		return protocol.DeletedLettersGroup
 	}
 	return r.group
