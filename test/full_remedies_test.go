@@ -175,6 +175,21 @@ func TestAFullBrokerNamesFirstTheDeadLettersThatHoldUpConsumers(t *testing.T) {
 	})
 }
 
+// The retries of the stopped group use up the share of outcomes, and the running group has the larger backlog.
+func TestAFullBrokerNamesFirstTheStoppedGroupThatHoldsUpConsumers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}, "H": {"T"}})
+		_ = r.fill()
+		postpone := func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Hour) }
+		h := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "H", Subscriptions: all("T"), Handler: postpone})
+		time.Sleep(time.Minute)
+		require.NoError(t, h.Close())
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: postpone})
+		time.Sleep(time.Minute)
+		require.Regexp(t, `consumers wait for space.* for consumer group H: consume .* for consumer group G: consume`, r.send().Error())
+	})
+}
+
 func TestABroadcastingConsumerWithAssignedQueuesBeginsNoSubscription(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRemedyRig(t, nil)

@@ -78,10 +78,9 @@ func (p *Policy) WhyFull() string {
 	if len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
-		letters := slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.remedy != deadLetterRemedy })
-		if len(letters) > 0 && h.remedy != deadLetterRemedy && p.replacements.outcomesWait() {
+		if first := p.holdersBeforeOutcomes(all, readers); len(first) > 0 && !slices.Contains(first, h) {
 			const waiting = "; consumers wait for space for their retries and dead letters, so repeat the first remedy until they continue"
-			text = waiting + slices.MaxFunc(letters, compareHolders).String() + text
+			text = waiting + slices.MaxFunc(first, compareHolders).String() + text
 		}
 	}
 	if p.isMostlyGarbage(all) {
@@ -89,6 +88,22 @@ func (p *Policy) WhyFull() string {
 	}
 	p.whyFull.Store(&reason{text, time.Now().Add(max(lasts, whyFullRest*time.Since(began)))})
 	return text
+}
+
+// holdersBeforeOutcomes returns what an operator can free while outcomes wait for space: the dead
+// letters, or else the backlogs of stopped groups. A running group cannot free its own then.
+func (p *Policy) holdersBeforeOutcomes(all []holder, readers []reader) []holder {
+	if !p.replacements.outcomesWait() {
+		return nil
+	}
+	if letters := slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.remedy != deadLetterRemedy }); len(letters) > 0 {
+		return letters
+	}
+	isStopped := make(map[string]bool)
+	for s := range p.Scopes() {
+		isStopped[s.Group] = !s.Connected
+	}
+	return p.backlogHolders(slices.DeleteFunc(slices.Clone(readers), func(r reader) bool { return !isStopped[r.group] }))
 }
 
 // refusesSends reports whether a send has lately been refused for space.
