@@ -226,7 +226,9 @@ func (c *carrier) move(needs []need, upTo int64, why DeletionReason) error {
 		keepsMoreThanCopied := max(below[e.q], e.q.Readable().Min) < e.from // its rule has changed
 		return !copied || keepsMoreThanCopied
 	})
-	c.retention.reportGaps(r, needs, upTo, floors)
+	if !c.retention.reportGaps(r, needs, upTo, floors) {
+		return errs // the next step uses the copies
+	}
 	for _, e := range needs {
 		sweep := consumequeue.Sweep{UpTo: upTo, Floor: floors[e.q], From: max(e.from, e.q.Readable().Min)}
 		errs = errors.Join(errs, c.queues.UnlessDropped(e.q, c.sweep(e.q, sweep)))

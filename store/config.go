@@ -164,7 +164,9 @@ type Config struct {
 	// is reported again only after the next Open. It omits compacted queues.
 	Removed func(DeletionReason, map[QueueID]Range)
 	// RemovedRanges is Removed with all ranges of a queue in one call, in order. A queue with gaps has many.
-	RemovedRanges func(DeletionReason, map[QueueID][]Range)
+	// It returns false if the rules keep one of these records by now. The store then removes nothing, does not
+	// call Removed, and reads the rules again for its next attempt.
+	RemovedRanges func(DeletionReason, map[QueueID][]Range) (allowed bool)
 	// Synced is called after each fsync of the log with the last synced position, on the
 	// goroutine that syncs. It must not block. An ephemeral store never calls it.
 	Synced func(position int64)

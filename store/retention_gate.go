@@ -65,8 +65,18 @@ func (rt *retention) admit(r *removal) (errs error) {
 		r.below[q] = min(wanted, kept)
 		starts[q] = r.below[q]
 	}
-	rt.reportStarts(r, starts)
+	if !rt.reportStarts(r, starts) {
+		r.cancel()
+	}
 	return errs
+}
+
+// cancel reduces r to nothing.
+func (r *removal) cancel() {
+	r.n = 0
+	for q := range r.below {
+		r.below[q] = 0
+	}
 }
 
 // end returns the position at which the log begins after the deletion of files.

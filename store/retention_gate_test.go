@@ -203,3 +203,56 @@ func TestAPeriodicCheckReadsTheRulesOnlyForRetentions(t *testing.T) {
 		mustClose(t, s)
 	})
 }
+
+func TestARemovalThatTheOwnerRefusesWaits(t *testing.T) {
+	t.Parallel()
+	const records = 40
+	q := QueueID{"T", 0}
+	for name, tc := range map[string]struct {
+		rule Rule
+		kept int
+	}{
+		"files":                {},
+		"the start of a queue": {rule: Rule{Retention: time.Second}},
+		"gaps":                 {rule: Rule{Hold: true, SparseTo: records, Needed: []int64{0, 7, 20}}, kept: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var allows atomic.Bool
+				var reported atomic.Int64
+				cfg := testConfig(t)
+				cfg.FileSize, cfg.Retention = MinFileSize, time.Minute
+				cfg.Rules = func() map[QueueID]Rule { return map[QueueID]Rule{q: tc.rule} }
+				cfg.RemovedRanges = func(DeletionReason, map[QueueID][]Range) bool { return allows.Load() }
+				cfg.Removed = func(_ DeletionReason, gone map[QueueID]Range) { reported.Add(gone[q].Max - gone[q].Min) }
+				s := mustOpen(t, cfg)
+				storedAfterRetention := func() (stored int) {
+					for range 20 {
+						pass(DefaultCleanInterval)
+						require.NoError(t, s.Carry(t.Context(), func(ctx context.Context, b *Batch) error {
+							_, err := s.Append(ctx, b, AppendOptions{})
+							return err
+						}))
+					}
+					for offset := s.MinOffset("T", 0); offset < records; {
+						got, err := s.Get(GetRequest{Topic: "T", Offset: offset, MaxMessages: records, MaxBytes: 1 << 20})
+						require.NoError(t, err)
+						stored += len(got.Records)
+						offset = got.Next
+					}
+					return stored
+				}
+				for range records {
+					require.NoError(t, tryPut(t, s, strings.Repeat("x", 500)))
+				}
+				assert.Equal(t, records, storedAfterRetention())
+				assert.Zero(t, reported.Load())
+
+				allows.Store(true)
+				assert.Equal(t, tc.kept, storedAfterRetention())
+				assert.EqualValues(t, records-tc.kept, reported.Load())
+				mustClose(t, s)
+			})
+		})
+	}
+}

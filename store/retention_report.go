@@ -7,6 +7,7 @@ import (
 )
 
 // Each record is reported once, before it leaves its queue: at the queue's start, or in a gap between kept records.
+// The functions here return whether the owner allows the removal; see Config.RemovedRanges.
 
 // losses is the offsets that queues are about to lose. The ranges of a queue are sorted and disjoint.
 type losses map[*consumequeue.Queue][]Range
@@ -15,9 +16,9 @@ func (c *Config) reportsRemovals() bool { return c.Removed != nil || c.RemovedRa
 
 // reportStarts reports what the queues lose when they start at the given offsets. It omits what it
 // has reported for an earlier attempt, and the superseded records of compacted queues.
-func (rt *retention) reportStarts(r *removal, starts map[*consumequeue.Queue]int64) {
+func (rt *retention) reportStarts(r *removal, starts map[*consumequeue.Queue]int64) (allowed bool) {
 	if !rt.cfg.reportsRemovals() {
-		return
+		return true
 	}
 	lost := make(losses)
 	for q, start := range starts {
@@ -28,16 +29,19 @@ func (rt *retention) reportStarts(r *removal, starts map[*consumequeue.Queue]int
 			lost[q] = append(lost[q], Range(stored))
 		}
 	}
-	rt.report(r, lost)
+	if !rt.report(r, lost) {
+		return false
+	}
 	for q, gone := range lost {
 		q.Reported.Store(gone[len(gone)-1].Max)
 	}
+	return true
 }
 
 // reportGaps reports the gaps that sweeps up to a position leave. floors are those of the sweeps.
-func (rt *retention) reportGaps(r *removal, needs []need, upTo int64, floors map[*consumequeue.Queue]int64) {
+func (rt *retention) reportGaps(r *removal, needs []need, upTo int64, floors map[*consumequeue.Queue]int64) (allowed bool) {
 	if !rt.cfg.reportsRemovals() {
-		return
+		return true
 	}
 	lost := make(losses)
 	for _, e := range needs {
@@ -45,11 +49,11 @@ func (rt *retention) reportGaps(r *removal, needs []need, upTo int64, floors map
 			lost[e.q] = gaps
 		}
 	}
-	rt.report(r, lost)
+	return rt.report(r, lost)
 }
 
 // report calls the hooks. The reason for records that have outlived their queue's own retention is their age.
-func (rt *retention) report(r *removal, lost losses) {
+func (rt *retention) report(r *removal, lost losses) (allowed bool) {
 	byReason := map[DeletionReason]map[QueueID][]Range{DeletedForAge: {}, r.why: {}}
 	for q, gone := range lost {
 		id := QueueID(q.Key)
@@ -64,10 +68,11 @@ func (rt *retention) report(r *removal, lost losses) {
 		}
 	}
 	for _, reason := range slices.Compact([]DeletionReason{DeletedForAge, r.why}) {
-		if len(byReason[reason]) > 0 {
-			rt.cfg.notifyRemoved(reason, byReason[reason])
+		if len(byReason[reason]) > 0 && !rt.cfg.notifyRemoved(reason, byReason[reason]) {
+			return false
 		}
 	}
+	return true
 }
 
 // firstUnexpired returns the offset from which a queue loses records for the reason of r, and not for its own retention.
@@ -83,15 +88,16 @@ func (rt *retention) firstUnexpired(q *consumequeue.Queue, r *removal) int64 {
 	return max(young, q.Readable().Min) // a sweep may have removed the old ones meanwhile
 }
 
-func (c *Config) notifyRemoved(why DeletionReason, queues map[QueueID][]Range) {
+func (c *Config) notifyRemoved(why DeletionReason, queues map[QueueID][]Range) (allowed bool) {
+	if c.RemovedRanges != nil && !c.RemovedRanges(why, queues) {
+		return false
+	}
 	if c.Removed != nil {
 		for _, call := range oneRangeEach(queues) {
 			c.Removed(why, call)
 		}
 	}
-	if c.RemovedRanges != nil {
-		c.RemovedRanges(why, queues)
-	}
+	return true
 }
 
 // oneRangeEach divides the ranges into calls of Config.Removed, which takes one of each queue.

@@ -44,17 +44,40 @@ func (p *Policy) isStuck(fenced bool) bool {
 }
 
 // RemovedRanges is the store's hook of that name. It reports what consumer groups have not finished, and
-// what a topic loses before its own retention ends.
-func (p *Policy) RemovedRanges(why store.DeletionReason, queues map[store.QueueID][]store.Range) {
+// what a topic loses before its own retention ends. It refuses the removal if a backlog has grown into
+// the ranges since the store read the rules, as after an offset reset or a change of a binding.
+func (p *Policy) RemovedRanges(why store.DeletionReason, queues map[store.QueueID][]store.Range) (allowed bool) {
 	if role := p.Replica.Role(); !role.Master && !role.Fenced && !p.decided.Load() {
-		return // the master has reported them
+		return true // the master has reported them
 	}
-	for _, lost := range p.sum(func(r reader) int64 { return p.lostBy(r, queues[r.queue]) }) {
+	losses := p.sum(func(r reader) int64 { return p.lostBy(r, queues[r.queue]) })
+	if len(losses) > 0 && p.holdsAny(queues) {
+		return false
+	}
+	for _, lost := range losses {
 		p.report(lost, why)
 	}
-	if why != store.DeletedForSize && why != store.DeletedForSpace {
-		return
+	if why == store.DeletedForSize || why == store.DeletedForSpace {
+		p.reportEarly(why, queues)
 	}
+	return true
+}
+
+// holdsAny reports whether the rules hold an offset of the ranges. The store's next attempt obeys
+// the same rules, so a refusal that rests on them cannot repeat.
+func (p *Policy) holdsAny(queues map[store.QueueID][]store.Range) bool {
+	rules := p.Rules()
+	for q, gone := range queues {
+		rule := rules[q]
+		if rule.Hold && len(neededRanges(rule).intersect(ranges(gone).clip(rule.From, math.MaxInt64))) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// reportEarly reports the messages that leave before their topic's own retention ends.
+func (p *Policy) reportEarly(why store.DeletionReason, queues map[store.QueueID][]store.Range) {
 	early, retentions := make(map[string]int64), p.Meta.Retentions()
 	for q, gone := range queues {
 		if retentions[q.Topic] != 0 {
@@ -87,7 +110,7 @@ func (p *Policy) lostBy(r reader, gone ranges) int64 {
 }
 
 // finishedInLiteTopics counts the unfinished messages in some ranges of a parent that the group's lite consumers
-// have finished. Its consumers may change between the decision to remove such messages and its report.
+// have finished. A group that has changed to ordinary consumers does not lose those.
 func (p *Policy) finishedInLiteTopics(r reader, gone ranges, unfinished selection) (n int64) {
 	parent := r.queue.Topic
 	if !p.Meta.KeepsUnconsumed() || !p.mayHaveReadLite(r.group, parent) {

@@ -42,7 +42,7 @@ type Hooks struct {
 	CarryDue      func()
 	Pins          func() iter.Seq2[int64, int64]
 	MovePins      func(ctx context.Context, upTo int64) error
-	RemovedRanges func(store.DeletionReason, map[store.QueueID][]store.Range)
+	RemovedRanges func(store.DeletionReason, map[store.QueueID][]store.Range) (allowed bool)
 	// WhyFull returns what keeps retention from freeing the disk, or "".
 	WhyFull func() string
 }
@@ -69,7 +69,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		StateChanged: func(store.StateChange) {}, Reopened: func(*store.Store) {}, CompactionDue: func(store.Deletion) {},
 		KeepFrom: func(store.Deletion) int64 { return 0 }, // the pins are not known yet
 		Rules:    func() map[store.QueueID]store.Rule { return nil }, HasRetentions: func() bool { return false }, CarryDue: func() {},
-		RemovedRanges: func(store.DeletionReason, map[store.QueueID][]store.Range) {}, WhyFull: func() string { return "" },
+		RemovedRanges: func(store.DeletionReason, map[store.QueueID][]store.Range) bool { return true }, WhyFull: func() string { return "" },
 		Pins:     func() iter.Seq2[int64, int64] { return func(func(int64, int64) bool) {} },
 		MovePins: func(context.Context, int64) error { return nil },
 		Released: func() int64 { return 0 }, SaveRules: func() {},
@@ -96,8 +96,8 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 	cfg.CarryDue = func() { s.hooks.Load().CarryDue() }
 	cfg.Pins = func() iter.Seq2[int64, int64] { return s.hooks.Load().Pins() }
 	cfg.MovePins = func(ctx context.Context, upTo int64) error { return s.hooks.Load().MovePins(ctx, upTo) }
-	cfg.RemovedRanges = func(why store.DeletionReason, queues map[store.QueueID][]store.Range) {
-		s.hooks.Load().RemovedRanges(why, queues)
+	cfg.RemovedRanges = func(why store.DeletionReason, queues map[store.QueueID][]store.Range) bool {
+		return s.hooks.Load().RemovedRanges(why, queues)
 	}
 	cfg.Deleted, cfg.Damaged = events.MessagesDeleted, events.DamageFound
 	cfg.Fenced = func(err error) {
