@@ -390,3 +390,21 @@ func TestABrokerWarnsIfItKeepsMessagesWithoutCheckingItsSpace(t *testing.T) {
 		assert.Equal(t, s.warns, strings.Contains(log.String(), "no room for delivery"))
 	})
 }
+
+// A change of a group is saved with all its subscriptions, so the journal grows fast.
+func TestJournalsLeaveTheRoomForDelivery(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newSettingsRig(t)
+		require.NoError(t, r.send())
+		require.NoError(t, r.visit("changing", lightQueues("changing", 200)...))
+		for added := 0; r.visit(fmt.Sprint("added", added), lightQueues(fmt.Sprint("added", added), 60)...) == nil; added++ {
+			time.Sleep(30 * time.Second) // a full broker rewrites its files, which gives room for more groups
+		}
+		for i := range 40 {
+			require.NoError(t, r.c.Admin().UpdateGroup(t.Context(), "changing", pocketmq.GroupUpdate{Broadcast: new(i%2 == 1)}))
+			require.Greater(t, r.free(), int64(512<<10), "after change %d", i)
+			time.Sleep(200 * time.Millisecond)
+		}
+		r.requireDrained()
+	})
+}

@@ -15,6 +15,9 @@ const (
 	minJournaled = 16 << 10
 	// maxChangeShare: a change larger than this part of the file is not worth a record.
 	maxChangeShare = 8
+	// A journal may take this part of a large file's size. Nothing admits its growth on a
+	// full disk, so it must stay within the room that a broker keeps for delivery.
+	maxJournalShare = 16
 )
 
 // ErrJournalDamaged is the ErrDamaged of a journal of which no copy has all changes.
@@ -116,11 +119,16 @@ func (j *Journaled) Commit(change, whole func() []byte) error {
 	if j.base != nil {
 		c := change()
 		// The rewrite replaces a journal that could not be extended, or fails likewise.
-		if len(c) <= j.size/maxChangeShare && j.appendedBytes+len(c) <= j.size && j.appendLocked(c) == nil {
+		if len(c) <= j.size/maxChangeShare && j.appendedBytes+len(c) <= j.journalLimitLocked() && j.appendLocked(c) == nil {
 			return nil
 		}
 	}
 	return j.rewriteLocked(whole())
+}
+
+// journalLimitLocked returns the bytes of changes above which the file is rewritten.
+func (j *Journaled) journalLimitLocked() int {
+	return max(j.size/maxJournalShare, min(j.size, minJournaled))
 }
 
 // Compact replaces the file and its journal, if it has one, by the complete content.
