@@ -106,6 +106,7 @@ type diskProbe struct {
 	grown                      int64
 	checkpoints                int64 // signals.checkpoints then
 	unwrittenKeys              int64 // bytes of the key index that were only in memory
+	config                     configState
 
 	done chan struct{} // closed when the other fields are set
 	free int64
@@ -170,6 +171,7 @@ func (g *diskGuard) beginMeasurement() *diskProbe {
 	g.measuredAt.Store(nowMillis())
 	probe := &diskProbe{begun: time.Now(), first: g.log.First(), dispatched: g.dispatched(), written: g.log.Written()}
 	probe.checkpoints = g.signals.checkpoints.Load()
+	probe.config = g.readConfigState()
 	index := g.index.Size()
 	probe.unwrittenKeys = index.Unwritten
 	probe.grown = g.indexGrowth.add(index.Total-index.Unwritten) + g.metadataGrowth.add(g.configBytes.Load()+g.reserve.Size())

@@ -1,10 +1,5 @@
 package store
 
-import (
-	"os"
-	"path/filepath"
-)
-
 // Freeing disk space needs space: for commitlog/first, and for the owner's records and files that release messages.
 // The file "reserve" holds it. Only commitlog/first may use its own part, so a deletion needs no free byte.
 
@@ -66,13 +61,7 @@ func (g *diskGuard) keepReserve(measure bool) {
 
 // sizeReserve measures the owner's files, and sets wantedReserve.
 func (g *diskGuard) sizeReserve() {
-	var config int64
-	entries, _ := os.ReadDir(filepath.Join(g.cfg.Dir, configName)) // the owner may have none
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil {
-			config += info.Size()
-		}
-	}
+	config := g.readConfigState().bytes
 	g.configBytes.Store(config)
 	g.metadataBytes = config + g.markBytes()
 	g.wantedReserve = roundUpReserve(g.metadataBytes + reserveWork)

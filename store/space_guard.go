@@ -33,6 +33,7 @@ const (
 
 // apply completes a state that has only its limits, and publishes it.
 func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
+	hasWrittenConfig := g.readConfigState() != probe.config // before the survey, which saves offsets
 	d := g.ledger.demands(0)
 	earlier := g.earlier.Load()
 	if earlier != earlierCounted {
@@ -57,7 +58,7 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	}
 	hasDeleted := g.log.First() != probe.first
 	hasCheckpointed := g.signals.checkpoints.Load() != probe.checkpoints // the disk held two checkpoints for a moment
-	hasChangedFiles := hasDeleted || hasCheckpointed || d.metadataGrows || g.indexedSince(probe) > 0
+	hasChangedFiles := hasDeleted || hasCheckpointed || hasWrittenConfig || d.metadataGrows || g.indexedSince(probe) > 0
 	isSettled := !hasChangedFiles && g.nextPosition()-1 <= probe.dispatched
 	if s != nil {
 		d = g.ledger.demands(s.fanOut)
@@ -65,6 +66,9 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 			g.earlier.Store(earlierCounted)
 		}
 		awaitsKeys := s.unreadKeys && g.cfg.CarryDue != nil
+		if !hasWrittenConfig {
+			state.replacing = probe.config.temporary
+		}
 		g.plan(state, s, d, isSettled && !awaitsKeys)
 	} else {
 		state.floors = g.floorsOf(state, isSettled)
@@ -134,7 +138,9 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	hidden := s.hiddenDebt(max(g.log.Search(s.files, d.stepEnd), 0), d.borrowed)
 	ld.debt += hidden
 	if g.cfg.keeps() { // the owner's files include their backups, and are replaced one at a time
-		ld.debt += g.configBytes.Load() / 2
+		replacement := g.configBytes.Load() / 2
+		ld.debt += replacement
+		ld.gain += min(state.replacing, replacement)
 	}
 	ld.gain += hidden
 	state.load = ld

@@ -40,6 +40,8 @@ type spaceState struct {
 	plan   cleaningPlan
 	// metadataBytes is that of the diskGuard.
 	metadataBytes int64
+	// replacing is the space that a running replacement of the owner's files has taken, and will return.
+	replacing int64
 	// uncountedDebt is the most that load lacks because no survey was needed.
 	uncountedDebt int64
 	// uncountedLargest is likewise the most that load.largest would be, with Config.keeps.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -117,4 +118,37 @@ func TestTheSizeOfTheDirectoryIncludesTheStartOfTheLog(t *testing.T) {
 	before := s.Usage().DirBytes
 	require.NoError(t, os.WriteFile(filepath.Join(s.log.Dir, commitlog.FirstName), make([]byte, 1<<20), 0o600))
 	assert.GreaterOrEqual(t, s.Usage().DirBytes, before+1<<20)
+}
+
+// The debt covers the replacement of one of the owner's files, so a running replacement must not count twice.
+func TestTheReplacementOfAnOwnersFileCausesNoDeficit(t *testing.T) {
+	const fileKiB = 2000
+	for name, endsDuringProbe := range map[string]bool{"it outlasts the measurement": false, "it ends during the measurement": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newLogDisk(t)
+				path := filepath.Join(d.cfg.Dir, configName, "groups.json")
+				require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+				write := func(suffix string) { require.NoError(t, os.WriteFile(path+suffix, make([]byte, fileKiB<<10), 0o600)) }
+				write("")
+				write(".bak")
+				d.put("a", 2, 10)
+				d.leave(10 * fileKiB)
+				pass(10 * time.Minute) // the reserve grows with the files
+				d.leave(fileKiB + 1200)
+				require.Equal(t, noDeficit, d.guard.ledger.state().floors[0].deficit)
+
+				write(".tmp")
+				if endsDuringProbe {
+					d.size.Add(-fileKiB << 10)
+					d.measureAround(func() { require.NoError(t, os.Rename(path+".tmp", path)) })
+				} else {
+					d.leave(1200)
+				}
+				state := d.guard.ledger.state()
+				require.Less(t, state.limits[0].free, int64(fileKiB<<10))
+				assert.Equal(t, noDeficit, state.floors[0].deficit)
+			})
+		})
+	}
 }
