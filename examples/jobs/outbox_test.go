@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"errors"
 	"flag"
 	"fmt"
 	"testing"
@@ -178,7 +179,11 @@ func TestOutboxWaitsForAFullBroker(t *testing.T) {
 		seen := make(map[string]bool)
 		for m, err := range co.Messages(ctx) {
 			require.NoError(b, err)
-			require.NoError(b, co.Ack(ctx, m))
+			// The relay refills the broker, and Ack must be repeated after ErrDiskFull.
+			for err = co.Ack(ctx, m); errors.Is(err, pocketmq.ErrDiskFull); err = co.Ack(ctx, m) {
+				time.Sleep(time.Second)
+			}
+			require.NoError(b, err)
 			seen[m.Tag] = true
 			if len(seen) == jobs {
 				break
