@@ -78,7 +78,8 @@ func (p *Policy) WhyFull() string {
 	if len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
-		if first := p.holdersBeforeOutcomes(all, readers); len(first) > 0 && !slices.Contains(first, h) {
+		first := p.holdersBeforeOutcomes(all, readers)
+		if len(first) > 0 && !slices.Contains(first, h) {
 			const waiting = "; consumers wait for space for their retries and dead letters, so repeat the first remedy until they continue"
 			text = waiting + slices.MaxFunc(first, compareHolders).String() + text
 		}
@@ -96,7 +97,8 @@ func (p *Policy) holdersBeforeOutcomes(all []holder, readers []reader) []holder 
 	if !p.replacements.outcomesWait() {
 		return nil
 	}
-	if letters := slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.remedy != deadLetterRemedy }); len(letters) > 0 {
+	letters := slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.remedy != deadLetterRemedy })
+	if len(letters) > 0 {
 		return letters
 	}
 	isStopped := make(map[string]bool)

@@ -118,8 +118,10 @@ func (j *Journaled) Commit(change, whole func() []byte) error {
 	defer j.file.turn.Unlock()
 	if j.base != nil {
 		c := change()
+		isSmall := len(c) <= j.size/maxChangeShare
+		fitsJournal := j.appendedBytes+len(c) <= j.journalLimitLocked()
 		// The rewrite replaces a journal that could not be extended, or fails likewise.
-		if len(c) <= j.size/maxChangeShare && j.appendedBytes+len(c) <= j.journalLimitLocked() && j.appendLocked(c) == nil {
+		if isSmall && fitsJournal && j.appendLocked(c) == nil {
 			return nil
 		}
 	}
