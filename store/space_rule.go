@@ -119,17 +119,24 @@ func (l limit) reserved(ld load) int64 {
 	if !l.owes(ld) {
 		return ld.consumed
 	}
+	return l.reservedIfOwed(ld)
+}
+
+func (l limit) reservedIfOwed(ld load) int64 {
 	return ld.debt + ld.consumed + ld.resumes + l.shares(ld).total()
 }
 
 // needed returns the free space below which the store is full. The margin lets a measurement see
 // that before messages like the stored ones are refused.
 func (l limit) needed(ld load) int64 {
-	if !l.owes(ld) {
-		return l.min + ld.consumed
-	}
 	margin := min(l.unit()/4+2*ld.largest, l.unit())
-	return max(l.min, l.reserved(ld)+margin)
+	switch {
+	case l.owes(ld):
+		return max(l.min, l.reservedIfOwed(ld)+margin)
+	case l.keeps: // the next message is owed, and the metadata has debt already
+		return max(l.min+ld.consumed, l.reservedIfOwed(ld)+margin)
+	}
+	return l.min + ld.consumed
 }
 
 // deficit is how much of the shares a disk lacks, even after cleaning.
