@@ -188,7 +188,7 @@ func (a *Admin) GroupConfigs(ctx context.Context, all bool) (list []GroupConfig,
 // recreate it. Deleting an unknown group succeeds. Errors: see DeleteTopic.
 // Java: deleteSubscriptionGroup with removeOffset.
 //
-// Differs: dead letters stay until they are deleted; mqadmin deletes them too.
+// Differs: dead letters and their %DLQ% topic stay until they are deleted; mqadmin deletes them too.
 func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 	if err := a.requireGroup(ctx, group); err != nil {
 		return err

@@ -206,6 +206,46 @@ func TestAFullBrokerNamesItsSubscriptionsAndFreesDeletedOnes(t *testing.T) {
 	})
 }
 
+// The settings alone fill the broker, so it keeps no message whose shares the status could count.
+func TestAnEmptyBrokerThatRefusesSendsReportsNoRoom(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUnreadRig(t)
+		metrics := r.c.Broker("broker-a", 0).Metrics
+		const free = 1200 << 10 // above the minimum of a sixth, and below the debt and the shares
+		for i := 0; metrics().Store.DirBytes < unreadLimit-free; i++ {
+			name := fmt.Sprint(strings.Repeat("t", 120), i)
+			require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: name, ReadQueues: 1}))
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+
+		before := metrics()
+		require.ErrorIs(t, second(r.p.Send(t.Context(), text("T", "small"))), pocketmq.ErrDiskFull)
+		assert.Zero(t, before.Store.RoomBytes)
+		assert.False(t, before.Status.Writable)
+	})
+}
+
+func TestAFullBrokerNamesTheDeadLetterTopicsOfDeletedGroups(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUnreadRig(t)
+		admin := r.c.Admin()
+		group := func(i int) string { return fmt.Sprintf("%s%04d", strings.Repeat("g", 110), i) }
+		const groups = 1200
+		require.NoError(t, admin.CreateGroup(t.Context(), pocketmq.GroupConfig{Name: group(0)}))
+		for i := range groups {
+			require.NoError(t, admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: message.DLQTopic(group(i)), ReadQueues: 1}))
+		}
+		r.send(1, pocketmq.Message{}) // like a dead letter, it causes a checkpoint, after which the store measures the settings
+		time.Sleep(time.Minute)
+		large := pocketmq.Message{Topic: "T", Body: make([]byte, 700<<10)}
+		_, _ = rand.Read(large.Body)
+
+		err := second(r.p.Send(t.Context(), &large))
+		assert.ErrorContains(t, err, "; 1199 of the topics are for the dead letters of deleted groups, such as "+message.DLQTopic(group(1)))
+	})
+}
+
 // drainForLargeSend leaves consumed messages that take the room of a large one, and returns a call that sends that once.
 func (r *unreadRig) drainForLargeSend() func() error {
 	r.consume(pocketmq.ConsumerConfig{Group: "G"})

@@ -381,9 +381,17 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 // settingsHolders returns the topics, groups and subscriptions, if they take notable space.
 func (p *Policy) settingsHolders() []holder {
 	topics, groups := p.Meta.Topics.All(), p.Groups()
+	exists := make(map[string]bool, len(groups))
+	for _, group := range groups {
+		exists[group] = true
+	}
 	var bytes int64
+	var ofDeletedGroups []string
 	for _, topic := range topics {
 		bytes += metadata.TopicBytes(topic.Name)
+		if group, isDLQ := strings.CutPrefix(topic.Name, message.DLQPrefix); isDLQ && !exists[group] {
+			ofDeletedGroups = append(ofDeletedGroups, topic.Name)
+		}
 	}
 	var subscriptions, most int
 	var largest string
@@ -408,6 +416,10 @@ func (p *Policy) settingsHolders() []holder {
 	hasMostEntries := 2*most > subscriptions && most > len(groups)
 	if hasMostEntries {
 		what += ", most of them of consumer group " + largest
+	}
+	if 2*len(ofDeletedGroups) > len(topics) {
+		what += fmt.Sprintf("; %d of the topics are for the dead letters of deleted groups, such as %s",
+			len(ofDeletedGroups), slices.Min(ofDeletedGroups))
 	}
 	return []holder{{what, "delete those that are no longer used (Admin.DeleteSubscription, Admin.DeleteGroup, Admin.DeleteTopic)", bytes}}
 }
