@@ -30,6 +30,11 @@ const (
 // Calls must not overlap with each other or with [Store.Compact]. Errors: those of Compact. No
 // kept record is lost then.
 func (s *Store) Carry(ctx context.Context, write func(context.Context, *Batch) error) error {
+	end, allowed := s.cfg.beginRemoval()
+	if !allowed {
+		return nil
+	}
+	defer end()
 	cm := &s.compactor
 	queues := cm.retention.ruledQueues() // before the rules, which may belong to a new topic of the same name
 	c := carrier{compactor: cm, ctx: ctx, write: write, ruled: queues, rules: cm.retention.rules()}

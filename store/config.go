@@ -167,6 +167,9 @@ type Config struct {
 	// It returns false if the rules keep one of these records by now. The store then removes nothing, does not
 	// call Removed, and reads the rules again for its next attempt.
 	RemovedRanges func(DeletionReason, map[QueueID][]Range) (allowed bool)
+	// BeginRemoval, if set, precedes each deletion of files and each Store.Carry, which call end afterwards. If it
+	// refuses, they remove nothing. Call Store.DeleteExpired once it allows them again. It must not block.
+	BeginRemoval func() (end func(), allowed bool)
 	// Synced is called after each fsync of the log with the last synced position, on the
 	// goroutine that syncs. It must not block. An ephemeral store never calls it.
 	Synced func(position int64)

@@ -124,6 +124,11 @@ func (rt *retention) run(ticked bool) {
 	}
 	rt.removeLeftovers()
 	rt.warnAhead()
+	end, allowed := rt.cfg.beginRemoval()
+	if !allowed {
+		return
+	}
+	defer end()
 	files := rt.log.Files()
 	aged, forced, force, idle := rt.expired(files)
 	r := removal{why: DeletedForAge, files: files, n: aged}

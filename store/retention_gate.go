@@ -22,6 +22,14 @@ type removal struct {
 	below map[*consumequeue.Queue]int64 // by queue, the offset below which a sweep removes records
 }
 
+// beginRemoval calls Config.BeginRemoval, if it is set.
+func (c *Config) beginRemoval() (end func(), allowed bool) {
+	if c.BeginRemoval == nil {
+		return func() {}, true
+	}
+	return c.BeginRemoval()
+}
+
 // admit is the gate that every removal of records passes, except for a topic's deletion and a truncation. It reduces
 // r to what may be removed, and reports that through Config.Removed. The caller removes it afterwards, so a crash can
 // repeat a report but cannot lose one.

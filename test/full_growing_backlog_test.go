@@ -1,6 +1,8 @@
 package pocketmq_test
 
 import (
+	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -41,5 +43,54 @@ func TestTheCleanerSparesABacklogThatGrowsDuringAStep(t *testing.T) {
 			requireWithin(t, time.Minute, "sends are refused", func() error { return second(r.p.Send(t.Context(), waiting)) })
 		}
 		r.requireRoom()
+	})
+}
+
+// Without a binding, only the parent keeps a group's backlog. The slow disk lets a binding fall
+// between the cleaner's decision and its removal of that backlog from the lite topics.
+func TestABindingDuringAStepIsRefusedOrKeepsTheBacklog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const backlog = 8
+		r := newRemedyRig(t, nil)
+		admin := r.c.Admin()
+		bind := func(to pocketmq.LiteGroup) error {
+			return admin.UpdateGroup(t.Context(), "G", pocketmq.GroupUpdate{Lite: &to})
+		}
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "other", Subscriptions: all("U"), Handler: new(inbox).handler("c")})
+		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "G"}).Close())
+		require.NoError(t, r.c.SlowDisk("broker-a", 0, 10*time.Millisecond))
+		sendBacklog := func() {
+			require.NoError(t, admin.SkipBacklog(t.Context(), "G", "T"))
+			for i := range backlog {
+				m := &pocketmq.Message{Topic: "T", LiteTopic: fmt.Sprint(i), Body: []byte("waits")}
+				requireWithin(t, time.Minute, "sends are refused", func() error { return second(r.p.Send(t.Context(), m)) })
+			}
+		}
+
+		ctx, stop := context.WithCancel(t.Context())
+		var sender sync.WaitGroup
+		defer sender.Wait()
+		defer stop()
+		sender.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = r.p.Send(ctx, &pocketmq.Message{Topic: "U", Body: make([]byte, 128<<10)}) // it keeps the cleaner busy
+				time.Sleep(10 * time.Millisecond)
+			}
+		})
+		sendBacklog()
+		for round := range 60 {
+			time.Sleep(time.Duration(round%30) * 7 * time.Millisecond)
+			if err := bind(pocketmq.LiteGroup{Parent: "T", Wildcard: true}); err != nil {
+				require.ErrorContains(t, err, "no longer hold")
+				sendBacklog()
+				continue
+			}
+			time.Sleep(100 * time.Millisecond)
+			lags, err := admin.LiteLag(t.Context(), "G", backlog)
+			require.NoError(t, err)
+			require.Len(t, lags, backlog, "round %d: the lite topics have lost the backlog", round)
+			require.NoError(t, bind(pocketmq.LiteGroup{}))
+		}
 	})
 }

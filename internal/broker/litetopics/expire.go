@@ -115,6 +115,11 @@ func (s *Service) isIdle(queue string, stored store.Range, limit time.Duration) 
 // delete passes a batch through the gate again while no pop runs, and deletes it. As with
 // retention, the report precedes the deletion.
 func (s *Service) delete(ctx context.Context, parent string, limits func() map[string]time.Duration, batch []idleQueue) error {
+	end, allowed := s.Storage.BeginRemoval()
+	if !allowed { // the next scan finds them again
+		return nil
+	}
+	defer end()
 	st := s.Storage.Store()
 	gate := s.LiteGate(parent)
 	ends := make(map[string]int64)

@@ -46,9 +46,17 @@ func (s *Service) PrepareBinding(ctx context.Context, group, parent string) (don
 
 // beginBinding follows checkBinding. Unless it fails, the caller calls done after the binding.
 func (s *Service) beginBinding(ctx context.Context, group, parent string) (done func(), _ error) {
-	done = func() {}
+	resume, err := s.keepLiteBacklog(ctx, group, parent)
+	if err != nil {
+		return nil, err
+	}
+	done = resume
 	if s.Meta.Durable() && parent != "" && !s.IsBound(group, parent) {
-		done = s.leavers.add(group, parent)
+		remove := s.leavers.add(group, parent)
+		done = func() {
+			remove()
+			resume()
+		}
 		if err := s.recheckBinding(ctx, group, parent); err != nil {
 			done()
 			return nil, err
@@ -57,6 +65,24 @@ func (s *Service) beginBinding(ctx context.Context, group, parent string) (done 
 	s.ReportBinding(group, parent)
 	s.RecordUnbinding(group, parent)
 	return done, nil
+}
+
+// keepLiteBacklog pauses removals for the binding of a group that reads the parent's own queues. No rule keeps its backlog in the
+// lite topics until then, so a running removal could overtake checkBinding. Unless it fails, the caller calls resume after the binding.
+func (s *Service) keepLiteBacklog(ctx context.Context, group, parent string) (resume func(), _ error) {
+	readsParent := parent != "" && !s.IsBound(group, parent) && s.Meta.HasOffsets(group, parent)
+	if !readsParent || !s.Meta.KeepsUnconsumed() {
+		return func() {}, nil
+	}
+	resume, err := s.Storage.PauseRemovals(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkBacklog(group, parent); err != nil {
+		resume()
+		return nil, err
+	}
+	return resume, nil
 }
 
 // recheckBinding repeats checkBinding for the sends that it may have missed.
@@ -74,9 +100,8 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 	if parent == "" || s.IsBound(group, parent) {
 		return nil
 	}
-	if s.hasBacklogOnlyInParent(group, parent) {
-		return protocol.Errorf(protocol.InvalidParameter, "group %s has a backlog in topic %s that the lite topics no longer hold, so no lite consumer "+
-			"would get it: first consume it without LiteTopics, or skip it (Admin.SkipBacklog)", group, parent)
+	if err := s.checkBacklog(group, parent); err != nil {
+		return err
 	}
 	refuses, found := s.Meta.Durable() && s.skipsUnnamed(parent, append(s.leavers.of(parent), group)...), false
 	// Pending messages first, because they move to the queues. Reading those of all topics is slow.
@@ -99,11 +124,15 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 	return nil
 }
 
-// hasBacklogOnlyInParent reports whether a group keeps a message that its lite topic no longer holds. The lite topics
+// checkBacklog refuses a group that keeps a message that its lite topic no longer holds. The lite topics
 // keep nothing for a group that has no binding and reads the parent's own queues. It may have got another binding since.
-func (s *Service) hasBacklogOnlyInParent(group, parent string) bool {
+func (s *Service) checkBacklog(group, parent string) error {
 	isMissed := func(v message.View) bool { return s.MissesInLiteTopic(group, v) }
-	return s.Meta.KeepsUnconsumed() && s.Meta.HasOffsets(group, parent) && s.hasStored(group, parent, isMissed)
+	if s.Meta.KeepsUnconsumed() && s.Meta.HasOffsets(group, parent) && s.hasStored(group, parent, isMissed) {
+		return protocol.Errorf(protocol.InvalidParameter, "group %s has a backlog in topic %s that the lite topics no longer hold, so no lite consumer "+
+			"would get it: first consume it without LiteTopics, or skip it (Admin.SkipBacklog)", group, parent)
+	}
+	return nil
 }
 
 // skipsUnnamed reports whether no subscription would get a message of a parent that has no lite

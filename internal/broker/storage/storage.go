@@ -52,6 +52,8 @@ const recordOverhead = 64 << 10
 
 // Storage is a broker's store across reopens.
 type Storage struct {
+	removals removals
+
 	cfg       store.Config
 	maxRecord int
 	retention atomic.Int64 // a time.Duration that replaces that of cfg; 0 = none
@@ -99,6 +101,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 	cfg.RemovedRanges = func(why store.DeletionReason, queues map[store.QueueID][]store.Range) bool {
 		return s.hooks.Load().RemovedRanges(why, queues)
 	}
+	cfg.BeginRemoval = s.BeginRemoval
 	cfg.Deleted, cfg.Damaged = events.MessagesDeleted, events.DamageFound
 	cfg.Fenced = func(err error) {
 		events.StoreFenced(withSentinel(err))
