@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // runUntil returns a handler that works on the message "slow" for some time.
@@ -157,5 +158,36 @@ func TestASlowShutdownWarnsOnlyOfPulledQueues(t *testing.T) {
 		time.Sleep(time.Second)
 		require.NoError(t, co.Shutdown(t.Context()))
 		require.Equal(t, !pops, strings.Contains(warnings.String(), "no member reads"))
+	})
+}
+
+// Otherwise the finished messages would take the space for which the outcomes wait.
+func TestWaitingOutcomesKeepOnlyTheirMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const failing = 300
+		r := newRemedyRig(t, nil)
+		refusal := r.c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Err: noSpace()})
+		var retried inbox
+		consumer(t, r.c, pocketmq.ConsumerConfig{
+			Group: "G", Subscriptions: all("T"),
+			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+				switch {
+				case msgs[0].Tag != "fails":
+					return nil
+				case msgs[0].ReconsumeTimes == 0:
+					return errTrial
+				}
+				return retried.handler("c")(ctx, msgs)
+			},
+		})
+		for _, body := range numbers(failing) {
+			require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Tag: "fails", Body: []byte(body)})))
+		}
+		r.passTwiceTheLimit(r.send)
+
+		refusal.Remove()
+		time.Sleep(5 * time.Minute)
+		require.ElementsMatch(t, numbers(failing), retried.bodies())
+		require.Empty(t, r.c.Master("broker-a").Status().Kept)
 	})
 }

@@ -34,7 +34,8 @@ func (cm *committer) reportLocked(h *heldQueue, now time.Time) *protocol.Window 
 	if finishesInOrder || cm.local != nil || h.report == reportOutdated || !h.pq.isSlow(now.Add(-cm.cfg.OffsetPersist)) {
 		return nil
 	}
-	return h.pq.finishedWindow(min(cm.cfg.Concurrency*cm.cfg.BatchSize, protocol.MaxBatchAcks))
+	inHandlers := cm.cfg.Concurrency * cm.cfg.BatchSize
+	return h.pq.finishedWindow(min(inHandlers+h.outcomes.count, protocol.MaxBatchAcks))
 }
 
 // isSlow reports whether the first unfinished message was taken at limit or before.
