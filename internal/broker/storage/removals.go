@@ -7,7 +7,7 @@ import (
 
 // removals counts the running removals of messages, and the pauses during which none begins.
 type removals struct {
-	mu      sync.Mutex
+	mu      sync.Mutex // guards the rest
 	running int
 	pauses  int
 	ended   chan struct{} // closed when running returns to 0
