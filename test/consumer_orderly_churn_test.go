@@ -162,14 +162,16 @@ func orderlyChurn(t *testing.T, seed uint64) {
 		}
 	}
 	join()
-	var settled time.Time // dials that began while a link was bad have ended
+	// A pull that a bad link has dropped times out later and closes its connection, which ends the locks.
+	const pullTimeout, pullRetry, lockRetry = 30 * time.Second, 3 * time.Second, time.Second
+	var settled time.Time // the dials and pulls that began while a link was bad have ended, and the locks are back
 	for range 60 {
 		send(rnd.IntN(60))
 		switch op := rnd.IntN(10); {
 		case op < 4 && len(members) < 6:
 			join()
 		case op < 6 && len(members) > 1:
-			time.Sleep(time.Until(settled)) // the last commit could join such a dial
+			time.Sleep(time.Until(settled)) // the last commit needs a connection and the lock
 			require.NoError(t, pick().Shutdown(t.Context()), "seed %d", seed)
 		case op < 7 && len(members) > 1:
 			assert.NoError(t, pick().Close())
@@ -185,7 +187,7 @@ func orderlyChurn(t *testing.T, seed uint64) {
 			}
 			time.Sleep(time.Duration(rnd.IntN(20_000)) * time.Millisecond)
 			links(t, c).HealAll()
-			settled = time.Now().Add(4 * time.Second)
+			settled = time.Now().Add(pullTimeout + pullRetry + lockRetry)
 		}
 		time.Sleep(time.Duration(rnd.IntN(15_000)) * time.Millisecond)
 	}
