@@ -27,6 +27,7 @@ const (
 // the end of the log if that frees enough space, and calls Config.MovePins for those files. Call it after Config.CarryDue, in the store that
 // others replicate. write is Compaction.Append.
 //
+// It does nothing while Config.BeginRemoval refuses.
 // Calls must not overlap with each other or with [Store.Compact]. Errors: those of Compact. No
 // kept record is lost then.
 func (s *Store) Carry(ctx context.Context, write func(context.Context, *Batch) error) error {

@@ -389,7 +389,8 @@ func (p *Policy) settingsHolders() []holder {
 	var ofDeletedGroups []string
 	for _, topic := range topics {
 		bytes += metadata.TopicBytes(topic.Name)
-		if group, isDLQ := strings.CutPrefix(topic.Name, message.DLQPrefix); isDLQ && !exists[group] {
+		group, isDLQ := strings.CutPrefix(topic.Name, message.DLQPrefix)
+		if isDLQ && !exists[group] {
 			ofDeletedGroups = append(ofDeletedGroups, topic.Name)
 		}
 	}

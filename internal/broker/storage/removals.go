@@ -38,7 +38,8 @@ func (r *removals) end() {
 	}
 }
 
-// PauseRemovals waits for the running removals. Unless it fails, all stored messages then stay until the caller calls resume.
+// PauseRemovals waits for the running removals. Unless it fails, BeginRemoval then refuses until the caller calls resume.
+// It does not pause compaction or the deletion of a topic.
 func (s *Storage) PauseRemovals(ctx context.Context) (resume func(), _ error) {
 	r := &s.removals
 	r.mu.Lock()
