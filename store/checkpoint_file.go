@@ -230,6 +230,15 @@ func loadCheckpoint(dir string) (*checkpoint, error) {
 	return cp, nil
 }
 
+// checkpointFileSize returns the size of a directory's checkpoint, also of one that recovery could not use, or 0.
+func checkpointFileSize(dir string) int64 {
+	info, err := os.Stat(filepath.Join(dir, checkpointName))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
 // writeWithoutQueues writes a checkpoint that has cp's facts about the log, but no queues or key index.
 func writeWithoutQueues(f *os.File, cp checkpoint) error {
 	cp.clean = false

@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
@@ -77,9 +78,10 @@ func (rc *recovery) settle(r *commitlog.Recovery, keep int, again bool) error {
 			return err
 		}
 	}
-	for _, dir := range r.Leftovers {
-		if err := rc.log.Disk.Remove(dir); err != nil {
-			rc.cfg.Logger.Warn("store: cannot remove an obsolete commit-log file; ignoring it until the next start", "dir", dir, "err", err)
+	unfinishedCheckpoint := filepath.Join(rc.cfg.Dir, checkpointName+tempSuffix)
+	for _, path := range append(r.Leftovers, unfinishedCheckpoint) {
+		if err := rc.log.Disk.Remove(path); err != nil {
+			rc.cfg.Logger.Warn("store: cannot remove an obsolete file; ignoring it until the next start", "file", path, "err", err)
 		}
 	}
 	if rc.log.Active() == nil {

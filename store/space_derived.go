@@ -57,7 +57,7 @@ func (c *counting) addDerivedFiles() {
 func (c *counting) checkpointGrowth() int64 {
 	const keysPerCopy = 3
 	size := c.checkpoint + c.records*consumequeue.SurvivorSize + min(int64(c.cfg.tableEntries), keysPerCopy*c.records)*keyBytes
-	present := c.checkpointer.last.size.Load()
+	present := checkpointFileSize(c.cfg.Dir)
 	return 2*max(size, present) - present
 }
 

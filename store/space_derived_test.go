@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -31,17 +30,11 @@ func TestTheDebtCoversTheIndexOfMovedRecords(t *testing.T) {
 				defer mustClose(t, s)
 				record.Topic = "a"
 				fillWith(t, s, record, ForMessage)
-				for end := s.Positions().Written; s.Positions().Min <= end; {
-					fillWith(t, s, message.Record{Topic: "garbage", Body: make([]byte, 1000)}, ForDelivery)
-					require.NoError(t, s.Carry(t.Context(), func(ctx context.Context, b *Batch) error {
-						_, err := s.Append(ctx, b, AppendOptions{Purpose: ForCleaning})
-						return err
-					}))
-					pass(2 * DefaultCleanInterval)
+				moveWholeLog(t, s, func() {
 					state := s.guard.ledger.state()
 					l := state.limits[0]
 					require.Less(t, l.shares(state.load).total()-l.room(state.load), l.unit(), "bytes that the shares lack")
-				}
+				})
 			})
 		})
 	}

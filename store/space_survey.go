@@ -13,9 +13,8 @@ import (
 // Admission and the cleaner both decide from its count.
 type surveyor struct {
 	base
-	dispatcher   *dispatcher
-	reader       *reader
-	checkpointer *checkpointer
+	dispatcher *dispatcher
+	reader     *reader
 
 	latest atomic.Pointer[map[*consumequeue.Queue]latestRecords] // see compactor.findLatest
 	// tombstoneRetention is the time.Duration of the last Compaction, or 0.

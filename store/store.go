@@ -149,7 +149,7 @@ func newStore(cfg Config, disk vfs.FS) *Store {
 	s.dispatcher = dispatcher{base: b}
 	s.reader = reader{base: b, dispatcher: &s.dispatcher}
 	s.checkpointer = checkpointer{base: b, dispatcher: &s.dispatcher}
-	s.surveyor = surveyor{base: b, dispatcher: &s.dispatcher, reader: &s.reader, checkpointer: &s.checkpointer}
+	s.surveyor = surveyor{base: b, dispatcher: &s.dispatcher, reader: &s.reader}
 	s.guard = diskGuard{base: b, ledger: ledger{base: b}, dispatched: s.dispatcher.dispatched.Load}
 	s.flusher = flusher{
 		base: b, dispatcher: &s.dispatcher, checkpointer: &s.checkpointer, guard: &s.guard,
