@@ -139,6 +139,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		return nil, err
 	}
 	undo.Add(func() { _ = b.storage.Store().Kill() }) // a failed start writes nothing more
+	b.removeTemporaryFiles()
 	if err := b.wireCore(); err != nil {
 		return nil, err
 	}
