@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -330,7 +331,7 @@ func (h *fullHistory) outage() {
 		h.sendUntilRefused()
 	}
 	if h.mix.has(killBroker) && h.rng.IntN(2) == 0 {
-		h.kill()
+		h.killRepeatedly()
 	}
 	if h.mix.LongErrors {
 		h.lengthenErrors()
@@ -417,10 +418,30 @@ func (h *fullHistory) kill() {
 		h.rec.Op("kill the broker")
 		require.NoError(h.t, h.c.Kill("broker-a", 0))
 	}
+	h.interruptCheckpoint()
 	time.Sleep(pick(h.rng, []time.Duration{0, 2 * time.Second, 40 * time.Second}))
 	require.NoError(h.t, h.c.Restart(h.t.Context(), "broker-a", 0))
 	h.allowRepeats(h.groups...)
 	h.sleep(2 * time.Second)
+}
+
+// interruptCheckpoint leaves what the death of a process during a checkpoint does.
+func (h *fullHistory) interruptCheckpoint() {
+	path := filepath.Join(h.dir, "broker-a-0", "checkpoint")
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	require.NoError(h.t, err)
+	require.NoError(h.t, os.WriteFile(path+".tmp", data, 0o600))
+}
+
+// killRepeatedly ends some runs of the broker before their first checkpoint.
+func (h *fullHistory) killRepeatedly() {
+	for range pick(h.rng, []int{1, 1, 4, 12}) {
+		h.kill()
+		h.sleep(time.Duration(h.rng.IntN(5000)) * time.Millisecond)
+	}
 }
 
 // exhaustDisk takes the last byte of the disk for a while, before any measurement of the broker shows that.
