@@ -105,9 +105,8 @@ const (
 	maxDerivedBlocks = consumequeue.ExtentBlocks
 
 	// Each new extent file uses up block numbers, which only a rebuild resets. From rebuildBlock on, the next
-	// start rebuilds. From lastRolledBlock on, files grow to their full size, so that the numbers last.
-	rebuildBlock    = math.MaxUint32 / 2
-	lastRolledBlock = math.MaxUint32 / 16 * 15
+	// start rebuilds.
+	rebuildBlock = math.MaxUint32 / 2
 )
 
 // rollDerived starts new extent and index files after beginWrite, and those that a small disk
@@ -120,12 +119,8 @@ func (j *janitor) rollDerived() {
 	if limit == 0 || j.health.readOnly != nil {
 		return
 	}
-	next := j.extents.NextBlock()
-	if next > rebuildBlock {
+	if j.extents.NextBlock() > rebuildBlock {
 		j.health.stale.Store(true)
-	}
-	if next > lastRolledBlock {
-		return
 	}
 	if err := cmp.Or(j.extents.Roll(limit), j.index.Roll(limit)); err != nil {
 		j.cfg.Logger.Warn("store: cannot start new consume-queue and index files; the current ones are deleted later", "dir", j.cfg.Dir, "err", err)

@@ -22,9 +22,7 @@ func TestARestartKeepsTheRoom(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				cfg := testConfig(t)
-				cfg.FileSize, cfg.MaxBytes, cfg.MinFreeBytes, cfg.ReplicateInReserve = 64<<10, 4<<20, -1, true
-				cfg.Rules = func() map[QueueID]Rule { return map[QueueID]Rule{{Topic: "a"}: {Hold: true}} }
+				cfg := holdingConfig(t, 4<<20)
 				s := mustOpen(t, cfg)
 				fillWith(t, s, message.Record{Topic: "a"}, ForMessage)
 				moveWholeLog(t, s, func() {})
@@ -43,6 +41,37 @@ func TestARestartKeepsTheRoom(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The debt covers one extent file, so a replay must not write a larger one.
+func TestTheDebtCoversRebuiltQueues(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cfg := holdingConfig(t, 16<<20)
+		s := mustOpen(t, cfg)
+		fillWith(t, s, message.Record{Topic: "a", Properties: message.PropUniqKey + "\x01id\x02"}, ForMessage)
+		require.NoError(t, s.Kill())
+		require.NoError(t, os.Remove(filepath.Join(cfg.Dir, checkpointName)))
+
+		s = mustOpen(t, cfg)
+		defer mustClose(t, s)
+		before, unit := measuredRoom(t, s)
+		moveWholeLog(t, s, func() {
+			after, _ := measuredRoom(t, s)
+			require.Less(t, before-after, unit/2, "bytes of room that the moves have taken")
+		})
+	})
+}
+
+// holdingConfig keeps all records of topic "a" under a limit.
+func holdingConfig(t *testing.T, maxBytes int64) Config {
+	cfg := testConfig(t)
+	cfg.MaxBytes = maxBytes
+	cfg.FileSize = maxBytes / filesPerLimit
+	cfg.MinFreeBytes = -1
+	cfg.ReplicateInReserve = true
+	cfg.Rules = func() map[QueueID]Rule { return map[QueueID]Rule{{Topic: "a"}: {Hold: true}} }
+	return cfg
 }
 
 // measuredRoom returns the room and the unit of a store's only limit.

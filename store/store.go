@@ -140,6 +140,7 @@ func newStore(cfg Config, disk vfs.FS) *Store {
 	s.log.Cache.Budget = cfg.CacheBytes
 	s.log.Disk, s.log.Faults = disk, cfg.Disk.faults()
 	s.extents.Series = consumequeue.ExtentSeries(filepath.Join(cfg.Dir, queuesName), disk, &s.log.Handles)
+	s.extents.FileBlocks = cfg.derivedBlocks()
 	s.index.Series = vfs.Series{Dir: filepath.Join(cfg.Dir, indexName), Magic: keyindex.Magic, FS: disk, Handles: &s.log.Handles}
 	s.index.TableEntries, s.index.FileBlocks = cfg.tableEntries, cfg.indexBlocks
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"path/filepath"
 	"sync/atomic"
 
@@ -15,6 +16,8 @@ const (
 	BlockHeader = blockSize - UnitBytes // queue id 4, base offset 8, CRC 4 bytes
 	// ExtentBlocks is the number of blocks in an extent file of 64 MiB. The first holds the file's stamp.
 	ExtentBlocks = 16384
+	// From lastRolledBlock on, files grow to their full size, so that the block numbers last.
+	lastRolledBlock = math.MaxUint32 / 16 * 15
 	// chunkBytes is how much is collected before it is written.
 	chunkBytes  = 64 << 10
 	extentMagic = 0x504D5145 // "PMQE"
@@ -26,6 +29,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // from the commit log, so they are synced only before a checkpoint refers to them.
 type Extents struct {
 	vfs.Series // its Mu also guards next, chunk and chunkAt
+
+	FileBlocks uint32 // at which a new file begins; 0 = ExtentBlocks
 
 	Next uint32 // number of the next block; n/ExtentBlocks is its file
 	// chunk holds the blocks from number chunkAt on that are not written yet.
@@ -58,6 +63,9 @@ func blockCRC(b []byte) uint32 {
 func (x *Extents) add(queue uint32, base int64, units []byte) (uint32, error) {
 	x.Mu.Lock()
 	defer x.Mu.Unlock()
+	if x.FileBlocks > 0 {
+		_ = x.rollLocked(x.FileBlocks) // the last file then takes this block too, and Roll reports the error
+	}
 	if x.Next%ExtentBlocks == 0 {
 		// The number of a file's stamp belongs to no queue.
 		if len(x.chunk) > 0 {
@@ -216,7 +224,11 @@ func (x *Extents) UnwrittenBytes() int64 {
 func (x *Extents) Roll(limit uint32) error {
 	x.Mu.Lock()
 	defer x.Mu.Unlock()
-	if x.Next%ExtentBlocks < limit {
+	return x.rollLocked(limit)
+}
+
+func (x *Extents) rollLocked(limit uint32) error {
+	if x.Next%ExtentBlocks < limit || x.Next > lastRolledBlock {
 		return nil
 	}
 	if err := x.writeLocked(); err != nil {
