@@ -120,7 +120,7 @@ func TestTheKeysOfWaitingMessagesDoNotOverfillABroker(t *testing.T) {
 	}
 }
 
-// growthHistories completes a mix, and runs the operations under MaxBytes. A long run repeats them on a disk.
+// growthHistories completes a mix, and runs the operations. A long run does so both under MaxBytes and on a disk.
 func growthHistories(t *testing.T, mix fullMix, operate func(*fullHistory)) {
 	t.Parallel()
 	mix.Limit = smallLimit
@@ -131,7 +131,7 @@ func growthHistories(t *testing.T, mix fullMix, operate func(*fullHistory)) {
 	mix.Batches = true
 	mix.RetryIn = time.Minute
 	mix.MaxReconsume = cmp.Or(mix.MaxReconsume, 1<<20)
-	for _, mix.OnDisk = range testenv.Size([]bool{false}, []bool{false, true}) {
+	for _, mix.OnDisk = range testenv.Size([]bool{mix.OnDisk}, []bool{false, true}) {
 		t.Run(fmt.Sprint("OnDisk=", mix.OnDisk), func(t *testing.T) {
 			testenv.Histories(t, testenv.Seeds(1, 1), func(t *testing.T, rec *testenv.Run) {
 				h := newFullHistory(t, rec, func(*rand.Rand) fullMix { return mix })

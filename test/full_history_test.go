@@ -24,6 +24,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // The promises of a full broker, in virtual time.
@@ -439,9 +440,19 @@ func (h *fullHistory) interruptCheckpoint() {
 // killRepeatedly ends some runs of the broker before their first checkpoint.
 func (h *fullHistory) killRepeatedly() {
 	for range pick(h.rng, []int{1, 1, 4, 12}) {
-		h.kill()
+		pick(h.rng, []func(){h.kill, h.killAfterSendBacks})()
 		h.sleep(time.Duration(h.rng.IntN(5000)) * time.Millisecond)
 	}
+}
+
+// killAfterSendBacks kills the broker between the storing of outcomes and the commits of their messages.
+func (h *fullHistory) killAfterSendBacks() {
+	h.rec.Op("the responses to send-backs are lost")
+	h.allowRepeats(h.groups...)
+	fault := h.c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, DropReply: true})
+	h.sleep(2 * time.Second)
+	fault.Remove()
+	h.kill()
 }
 
 // exhaustDisk takes the last byte of the disk for a while, before any measurement of the broker shows that.

@@ -216,6 +216,7 @@ func (b *Broker) wireSending(log *logstate.Log, deleted pop.Deleted) {
 		Replace: func(group string, position int64) (store.Purpose, func()) {
 			return b.retention.Replace(group, position)
 		},
+		MarkReplacement: b.markReplacement, IsReplaced: func(group string, v message.View) bool { return b.pop.IsReplaced(group, v) },
 	})
 }
 

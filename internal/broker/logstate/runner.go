@@ -133,7 +133,7 @@ func (r *Runner) apply(c store.StateChange) {
 		case c.Record == nil && m.Kind() != statemark.Pop && lite.IsQueue(c.DroppedTopic): // its records name the parent
 		case c.Record == nil:
 			m.DropTopic(c.DroppedTopic)
-		case m.Kind() == statemark.KindOf(c.Record), m.Kind() == statemark.DelayLevel && statemark.LeavesLevel(c.Record):
+		case m.Kind().ChangedBy(c.Record):
 			m.Apply(c.Record)
 		}
 	}

@@ -33,6 +33,7 @@ type entry struct {
 	behind     bool // an ordered pop delivered it after a message that is not acknowledged
 	counted    bool // it uses up an attempt although it is behind
 	lasting    bool // the application has requested the invisible time of this pop, so it is never orphaned
+	replaced   bool // its retry or dead letter is stored; see Service.Replace
 	orphaned   bool // its consumer has ended with an earlier run; not encoded, so any change clears it
 }
 
@@ -62,6 +63,7 @@ const (
 	flagCounted   = 1 << 36
 	flagFailed    = 1 << 37 // only in a snapshot
 	flagLasting   = 1 << 38
+	flagReplaced  = 1 << 39
 )
 
 func flag(set bool, bit int64) int64 {
@@ -106,7 +108,7 @@ func (c *change) append(b []byte) []byte {
 			continue
 		}
 		count := 4*(1+int64(e.deliveries)) |
-			flag(e.last, flagLast) | flag(e.changed, flagChanged) | flag(e.lasting, flagLasting) |
+			flag(e.last, flagLast) | flag(e.changed, flagChanged) | flag(e.lasting, flagLasting) | flag(e.replaced, flagReplaced) |
 			flag(e.suspended, flagSuspended) | flag(e.behind, flagBehind) | flag(e.counted, flagCounted) | flag(c.snapshot && e.failedAt > 0, flagFailed)
 		for _, n := range [...]int64{count, e.offset - previous.offset, e.pin - previous.pin, e.popTime - previous.popTime, e.deadline - previous.deadline} {
 			b = binary.AppendVarint(b, n)
@@ -180,7 +182,7 @@ func (d *decoder) change(c *change) {
 		e = entry{
 			offset: e.offset + d.number(), pin: e.pin + d.number(), popTime: e.popTime + d.number(), deadline: e.deadline + d.number(),
 			deliveries: int32(count/4 - 1), last: count&flagLast != 0, changed: count&flagChanged != 0, lasting: count&flagLasting != 0,
-			suspended: count&flagSuspended != 0, behind: count&flagBehind != 0, counted: count&flagCounted != 0,
+			suspended: count&flagSuspended != 0, behind: count&flagBehind != 0, counted: count&flagCounted != 0, replaced: count&flagReplaced != 0,
 		}
 		if count&flagFailed != 0 {
 			e.failedAt = d.number()

@@ -2,6 +2,7 @@ package pop
 
 import (
 	"context"
+	"iter"
 	"strings"
 	"time"
 
@@ -88,19 +89,28 @@ func (s *Service) matches(f scan.Filter, v message.View) bool {
 
 // Failures returns the attempts that a group has used up on a stored message with POP, or in a window.
 func (s *State) Failures(group string, v message.View) (n int32) {
-	add := func(k Key, offset int64) {
+	for k, offset := range placesOf(group, v) {
 		s.view(k, func(q *queue) {
 			if e := q.find(offset); e != nil {
 				n = max(n, e.failures(time.Now().UnixMilli()))
 			}
 		})
 	}
-	add(Key{group, string(v.Topic()), int(v.QueueID())}, v.QueueOffset())
-	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
-	for light := range strings.SplitSeq(string(names), ",") {
-		if offset, ok := v.LightOffset(light); ok && !message.HoldsCopies(string(v.Topic())) { // a copy has counted them
-			add(Key{group, light, 0}, offset)
+	return n
+}
+
+// placesOf yields the queues in which a group may read a stored message, with its offsets.
+func placesOf(group string, v message.View) iter.Seq2[Key, int64] {
+	return func(yield func(Key, int64) bool) {
+		topic := string(v.Topic())
+		if !yield(Key{group, topic, int(v.QueueID())}, v.QueueOffset()) || message.HoldsCopies(topic) {
+			return
+		}
+		names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+		for light := range strings.SplitSeq(string(names), ",") {
+			if offset, ok := v.LightOffset(light); ok && !yield(Key{group, light, 0}, offset) {
+				return
+			}
 		}
 	}
-	return n
 }

@@ -46,6 +46,10 @@ func (*State) Name() string { return "popped message" }
 func (s *State) Apply(v message.View) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if statemark.Replaces(v) {
+		s.applyReplacement(v)
+		return
+	}
 	if statemark.Closes(v) != 0 {
 		s.apply(deadLetterChange(v), v.Position())
 		return

@@ -128,7 +128,7 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 			changesEntry := failures != e.deliveries || waits || e.final()
 			changesState = changesState || changesEntry
 			c.leased = append(c.leased, entry{offset: offset, pin: pinOf(st, st.Positions().Min, k, v),
-				popTime: e.popTime, deadline: deadline, deliveries: failures, changed: deadline > now})
+				popTime: e.popTime, deadline: deadline, deliveries: failures, changed: deadline > now, replaced: e.replaced})
 		}
 	}
 	if !changesState {

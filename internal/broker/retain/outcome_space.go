@@ -77,6 +77,25 @@ func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo fu
 	}
 }
 
+// OnlyPlace returns the queue and offset at which a group has yet to consume v. ok is false unless there is
+// exactly one, because a send-back does not name its light queue. It follows Replace.
+func (p *Policy) OnlyPlace(group string, v message.View) (queue store.QueueID, offset int64, ok bool) {
+	p.replacements.mu.Lock()
+	defer p.replacements.mu.Unlock()
+	places := 0
+	for q, at := range placesOf(v) {
+		consumes := func(r reader) bool {
+			isConsumer := r.group == group && !r.repeated && !r.keepsDeadLetters()
+			return isConsumer && r.next <= at && r.spares(at)
+		}
+		if slices.ContainsFunc(p.readersOfQueueLocked(q), consumes) {
+			queue, offset = q, at
+			places++
+		}
+	}
+	return queue, offset, places == 1
+}
+
 // hasRetriesLocked reports whether a group has a backlog in its retry topic.
 func (r *replacements) hasRetriesLocked(group string) bool {
 	topic := message.RetryTopic(group)

@@ -1,6 +1,7 @@
 package send
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -34,6 +35,19 @@ func (h *Handlers) Outcome(group string, position int64, rec message.Record, wri
 		undo()
 	}
 	return err
+}
+
+// markingReplacements wraps the writer of a send-back, so that v gets at most one copy beyond the share of outcomes.
+func (h *Handlers) markingReplacements(ctx context.Context, group string, v message.View, write OutcomeWriter) OutcomeWriter {
+	return func(purpose store.Purpose, rec message.Record) error {
+		if purpose == store.ForOutcome || !h.Meta.KeepsUnconsumed() {
+			return write(purpose, rec)
+		}
+		return h.MarkReplacement(ctx, group, v, func(mark int64) error {
+			rec.PreparedTransactionOffset = cmp.Or(mark, rec.PreparedTransactionOffset)
+			return write(purpose, rec)
+		})
+	}
 }
 
 // writeWithoutGrowth stores the outcome of a retry in the space of that retry, or a resend as it is.

@@ -58,14 +58,25 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	if dropsFailed(group) && hasFailed(q) {
 		return &protocol.ConsumerSendMsgBackResponse{}, nil
 	}
-	rec, err := h.retryRecord(group, q)
+	retry, err := h.writableTopic(metadata.RetryTopic(group, q.UnitMode))
+	if err != nil {
+		return nil, err
+	}
+	v, err := h.failedMessage(q)
+	if err != nil {
+		return nil, protocol.Errorf(protocol.SystemError, "look message by offset failed, %d: %v", q.Position, err)
+	}
+	if h.IsReplaced(q.Group, v) {
+		return &protocol.ConsumerSendMsgBackResponse{}, nil
+	}
+	rec, err := h.retryRecord(group, retry, v, q)
 	if err != nil {
 		return nil, err
 	}
 	var at replication.Appended
 	var bytes int
 	var illegal error
-	err = h.Outcome(q.Group, q.Position, rec, func(purpose store.Purpose, rec message.Record) (err error) {
+	write := func(purpose store.Purpose, rec message.Record) (err error) {
 		batch := h.Storage.Store().NewBatch()
 		if illegal = batch.Add(&rec); illegal != nil {
 			return illegal
@@ -73,7 +84,8 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 		bytes = batch.Bytes()
 		at, err = h.Replica.Append(ctx, batch, replication.Options{Wait: replication.WaitIfFailover, Purpose: purpose, Serves: q.Position})
 		return err
-	})
+	}
+	err = h.Outcome(q.Group, q.Position, rec, h.markingReplacements(ctx, q.Group, v, write))
 	if illegal != nil {
 		return nil, illegalMessage(illegal)
 	}
@@ -133,7 +145,7 @@ func (h *Handlers) checkResend(group protocol.GroupConfig, q *protocol.ConsumerS
 	}
 	v, err := h.failedMessage(q)
 	if err != nil || !message.IsDLQTopic(string(v.Topic())) {
-		return nil // retryRecord reports the error
+		return nil // sendBack reports the error
 	}
 	topic, _ := message.PropertyBytes(v.Properties(), message.PropRetryTopic)
 	switch {
@@ -158,15 +170,9 @@ func (h *Handlers) countSentBack(now time.Time, group, props string, dead bool) 
 }
 
 // retryRecord returns the next copy of a failed message, with its destination.
-func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerSendMsgBackRequest) (rec message.Record, err error) {
-	retry, err := h.writableTopic(metadata.RetryTopic(group, q.UnitMode))
-	if err != nil {
-		return rec, err
-	}
-	v, err := h.failedMessage(q)
-	if err != nil {
-		return rec, protocol.Errorf(protocol.SystemError, "look message by offset failed, %d: %v", q.Position, err)
-	}
+func (h *Handlers) retryRecord(
+	group protocol.GroupConfig, retry protocol.TopicConfig, v message.View, q *protocol.ConsumerSendMsgBackRequest,
+) (rec message.Record, err error) {
 	rec = h.copyRecord(v)
 	countsAsAttempt := hasFailed(q) || q.DelayLevel < 0 // an undecodable message becomes a dead letter with its error
 	if countsAsAttempt {

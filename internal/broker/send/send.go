@@ -55,6 +55,9 @@ type Config struct {
 	CheckUnnamed func(topic string) error // see litetopics.Service
 	// Replace is retain.Policy.Replace.
 	Replace func(group string, position int64) (_ store.Purpose, undo func())
+	// MarkReplacement calls write with the state mark for the replacement of v, or 0. See pop.Service.Replace.
+	MarkReplacement func(ctx context.Context, group string, v message.View, write func(mark int64) error) error
+	IsReplaced      func(group string, v message.View) bool // see pop.Service
 	// Tombstone is retain.Policy.Tombstone.
 	Tombstone func(ctx context.Context, q store.QueueID, keys string, bytes int) store.Purpose
 	// OnlyAssigned reports whether a group without members pulls a topic.

@@ -18,6 +18,8 @@ const (
 	Metadata    Kind = -3 // a change of topics, groups or offsets; it closes nothing
 	Pop         Kind = -4 // a change of popped messages, or the dead letter that closes one
 	Shift       Kind = -5 // a fast-forward; it closes nothing
+	// Replacement is a retry or a dead letter that takes the room of a message, whose position it names.
+	Replacement Kind = -6
 )
 
 const positionBits = 56
@@ -27,7 +29,7 @@ func (k Kind) Closing(position int64) int64 { return int64(k)<<positionBits | po
 
 // KindOf returns the kind of a state record.
 func KindOf(v message.View) Kind {
-	if LeavesLevel(v) {
+	if LeavesLevel(v) || Replaces(v) && Opens(v) {
 		return Timer
 	}
 	return markOf(v)
@@ -37,6 +39,14 @@ func markOf(v message.View) Kind { return Kind(v.PreparedTransactionOffset() >> 
 
 // LeavesLevel reports whether v is a timer that closes the message of a delay level.
 func LeavesLevel(v message.View) bool { return markOf(v) == DelayLevel && Opens(v) }
+
+// Replaces reports whether v is a replacement. It may be a timer too.
+func Replaces(v message.View) bool { return markOf(v) == Replacement }
+
+// ChangedBy reports whether a state record changes the state of this kind.
+func (k Kind) ChangedBy(v message.View) bool {
+	return k == KindOf(v) || k == DelayLevel && LeavesLevel(v) || k == Pop && Replaces(v)
+}
 
 // Closes returns the position of the entry that v closes, or 0.
 func Closes(v message.View) int64 { return v.PreparedTransactionOffset() & (1<<positionBits - 1) }

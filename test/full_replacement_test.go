@@ -1,0 +1,169 @@
+package pocketmq_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// replacementRig is a full broker whose share of outcomes is used up. Group G has finished no message.
+type replacementRig struct {
+	t       *testing.T
+	c       *pocketmq.Cluster
+	request protocol.ConsumerSendMsgBackRequest
+	backlog []*pocketmq.MessageExt
+}
+
+func newReplacementRig(t *testing.T, request protocol.ConsumerSendMsgBackRequest, changes ...func(*pocketmq.ClusterConfig)) *replacementRig {
+	cfg := pocketmq.ClusterConfig{
+		Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, Groups: pair(0, pocketmq.BrokerConfig{}),
+		Topics: map[string]int{"T": 1}, Subscriptions: map[string][]string{"G": {"T"}},
+	}
+	for _, change := range changes {
+		change(&cfg)
+	}
+	r := &replacementRig{t: t, c: run(t, cfg), request: request}
+	p := producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
+	var light []string
+	if topics := cfg.Subscriptions["G"]; topics[0] != "T" {
+		light = topics
+	}
+	r.untilRefused(func() error {
+		return second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 8<<10), LightQueues: light}))
+	})
+	r.backlog = mqtest.Messages(t, r.c, "T")
+	r.untilRefused(func() error { return r.sendBack(len(r.backlog) - 1) })
+	return r
+}
+
+func (r *replacementRig) untilRefused(call func() error) {
+	for range 3 {
+		var err error
+		for err == nil {
+			err = call()
+		}
+		require.ErrorIs(r.t, err, pocketmq.ErrDiskFull)
+		time.Sleep(time.Second)
+	}
+}
+
+func (r *replacementRig) sendBack(offset int) error {
+	q := r.request
+	q.Group = "G"
+	q.Position = r.backlog[offset].CommitLogOffset
+	return second(protocol.Call(r.t.Context(), masterConn(r.t, r.c), &q))
+}
+
+// outcomes counts the retries and dead letters.
+func (r *replacementRig) outcomes() int64 {
+	synctest.Wait()
+	counts, err := r.c.Admin().JobCounts(r.t.Context(), "G")
+	require.NoError(r.t, err)
+	return counts.Retrying + counts.Dead
+}
+
+func (r *replacementRig) outcomesAddedBy(offset int) int64 {
+	before := r.outcomes()
+	require.NoError(r.t, r.sendBack(offset))
+	return r.outcomes() - before
+}
+
+// assertNotMerged expects the broker to store or to refuse a send-back.
+func (r *replacementRig) assertNotMerged(offset int) {
+	before := r.outcomes()
+	if err := r.sendBack(offset); err != nil {
+		assert.ErrorIs(r.t, err, pocketmq.ErrDiskFull)
+		return
+	}
+	assert.Equal(r.t, before+1, r.outcomes())
+}
+
+func (r *replacementRig) restartAfter(stop func(group string, id int64) error) {
+	require.NoError(r.t, stop("broker-a", 0))
+	require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
+}
+
+var sendBackKinds = map[string]protocol.ConsumerSendMsgBackRequest{
+	"timer":       {Delay: time.Hour},
+	"delay level": {DelayLevel: 18},
+	"dead letter": {DelayLevel: -1},
+}
+
+// A crash or a lost response prevents the commit, so the consumer sends the message back again.
+func TestAFullBrokerStoresAReplacementOnce(t *testing.T) {
+	eachInBubble(t, sendBackKinds, func(t *testing.T, request protocol.ConsumerSendMsgBackRequest) {
+		r := newReplacementRig(t, request)
+		require.EqualValues(t, 1, r.outcomesAddedBy(0))
+		r.restartAfter(r.c.Kill)
+		assert.Zero(t, r.outcomesAddedBy(0), "after a kill")
+		time.Sleep(5 * time.Minute)
+		assert.Zero(t, r.outcomesAddedBy(0), "after a long stop of the group")
+		r.restartAfter(r.c.PowerOff)
+		assert.Zero(t, r.outcomesAddedBy(0), "after a power failure")
+
+		require.NoError(t, second(r.c.Admin().ResetOffsets(t.Context(), "G", "T", time.UnixMilli(1))))
+		r.assertNotMerged(0)
+	})
+}
+
+func TestTheNextMasterKnowsAReplacement(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newReplacementRig(t, sendBackKinds["timer"], withFailover)
+		require.EqualValues(t, 1, r.outcomesAddedBy(0))
+		require.NoError(t, r.c.Kill("broker-a", r.c.Master("broker-a").ID()))
+		time.Sleep(time.Minute)
+		assert.Zero(t, r.outcomesAddedBy(0))
+	})
+}
+
+func TestAReplacementKeepsTheCommitBeforeIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newReplacementRig(t, sendBackKinds["timer"])
+		require.NoError(t, r.sendBack(0))
+		commit := &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "T", Offset: 1}
+		require.NoError(t, second(protocol.Call(t.Context(), masterConn(t, r.c), commit)))
+		require.NoError(t, r.sendBack(1))
+		dir := r.c.Master("broker-a").Dir()
+		require.NoError(t, r.c.Kill("broker-a", 0))
+		saved, err := filepath.Glob(filepath.Join(dir, "config", "consumerOffset.*"))
+		require.NoError(t, err)
+		for _, path := range saved { // as if the kill had preceded their first save
+			require.NoError(t, os.Remove(path))
+		}
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+
+		got, err := protocol.Call(t.Context(), masterConn(t, r.c), &protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T"})
+		require.NoError(t, err)
+		assert.EqualValues(t, 1, got.Offset)
+	})
+}
+
+// A send-back does not name its light queue, so the second one may be that of another delivery.
+func TestEachLightQueueOfAGroupGetsItsReplacement(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newReplacementRig(t, sendBackKinds["timer"], func(cfg *pocketmq.ClusterConfig) { cfg.Subscriptions["G"] = lightQueues("q", 2) })
+		require.EqualValues(t, 1, r.outcomesAddedBy(0))
+		r.assertNotMerged(0)
+	})
+}
+
+func TestACrashLoopDoesNotOverfillADisk(t *testing.T) {
+	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{128 << 10}, OnDisk: true}, func(h *fullHistory) {
+		h.mix.RetryIn = time.Second
+		h.setFailure(retryInFailure)
+		h.sendUntilRefused()
+		for range 30 {
+			h.killAfterSendBacks()
+			h.sleep(3 * time.Second)
+		}
+	})
+}
