@@ -33,10 +33,7 @@ func newReplacementRig(t *testing.T, request protocol.ConsumerSendMsgBackRequest
 	}
 	r := &replacementRig{t: t, c: run(t, cfg), request: request}
 	p := producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
-	var light []string
-	if topics := cfg.Subscriptions["G"]; topics[0] != "T" {
-		light = topics
-	}
+	light := cfg.Subscriptions["G"][1:]
 	r.untilRefused(func() error {
 		return second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 8<<10), LightQueues: light}))
 	})
@@ -50,6 +47,7 @@ func (r *replacementRig) untilRefused(call func() error) {
 		var err error
 		for err == nil {
 			err = call()
+			synctest.Wait() // an unmeasured burst can cause a small deficit, in which a first outcome waits
 		}
 		require.ErrorIs(r.t, err, pocketmq.ErrDiskFull)
 		time.Sleep(time.Second)
@@ -148,9 +146,9 @@ func TestAReplacementKeepsTheCommitBeforeIt(t *testing.T) {
 }
 
 // A send-back does not name its light queue, so the second one may be that of another delivery.
-func TestEachLightQueueOfAGroupGetsItsReplacement(t *testing.T) {
+func TestAReplacementCoversNoOtherQueueOfItsGroup(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newReplacementRig(t, sendBackKinds["timer"], func(cfg *pocketmq.ClusterConfig) { cfg.Subscriptions["G"] = lightQueues("q", 2) })
+		r := newReplacementRig(t, sendBackKinds["timer"], func(cfg *pocketmq.ClusterConfig) { cfg.Subscriptions["G"] = []string{"T", "%LMQ%q"} })
 		require.EqualValues(t, 1, r.outcomesAddedBy(0))
 		r.assertNotMerged(0)
 	})
