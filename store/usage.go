@@ -53,6 +53,21 @@ func (s *Store) LimitsPins() bool {
 	return slices.ContainsFunc(state.limits, func(l limit) bool { return l.limitsPins(state.load) })
 }
 
+// Deficits reports whether the disk and Config.MaxBytes lack so much of the room for deliveries that the
+// largest kept record may not fit. It reflects the last measurement.
+func (s *Store) Deficits() (ofDisk, ofMaxBytes bool) {
+	state := s.guard.ledger.state()
+	for _, l := range state.limits {
+		lacksUnit := l.missing(state.load) > l.unit()
+		if l.ofDir {
+			ofMaxBytes = lacksUnit
+		} else {
+			ofDisk = lacksUnit
+		}
+	}
+	return ofDisk, ofMaxBytes
+}
+
 // freeBytes is the default of Config.FreeBytes.
 func freeBytes(dir string) (int64, error) {
 	disk, err := vfs.DiskSpace(dir)

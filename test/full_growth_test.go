@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
@@ -60,6 +62,19 @@ func TestRepeatedResendsDoNotOverfillABroker(t *testing.T) {
 			h.resendDuringFaults()
 			h.sleep(refusalTime)
 		}
+	})
+}
+
+func TestResendsWithoutDeletionsDoNotOverfillABroker(t *testing.T) {
+	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{40 << 10}}, func(h *fullHistory) {
+		h.fillWithDeadLetters()
+		for range 30 {
+			h.resendWithoutDeleting()
+			if h.mix.OnDisk {
+				h.kill()
+			}
+		}
+		assert.Less(h.t, h.size(), h.limit-h.limit/14, "the shares of cleaning and of receipts stay free")
 	})
 }
 

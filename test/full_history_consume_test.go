@@ -355,6 +355,23 @@ func (h *fullHistory) resendDuringFaults() {
 	}
 }
 
+// resendWithoutDeleting duplicates the oldest dead letter of each group, and waits until the broker expects no deletion.
+func (h *fullHistory) resendWithoutDeleting() {
+	for _, g := range h.groups {
+		ids := h.deadLetterIDs(g, pocketmq.Query{OldestFirst: true, Max: 1})
+		if len(ids) == 0 {
+			continue
+		}
+		h.allowRepeats(g)
+		_, err := h.c.Admin().ResendDeadLetters(h.t.Context(), g.name, ids)
+		h.rec.Op("resend and keep a dead letter of group %s: %v", g.name, err)
+		if err != nil {
+			require.ErrorIs(h.t, err, pocketmq.ErrDiskFull)
+		}
+	}
+	h.sleep(time.Minute)
+}
+
 // startResumer resumes the discarded transactions.
 func (h *fullHistory) startResumer() {
 	if h.resumer != nil {

@@ -339,6 +339,10 @@ func (h *fullHistory) outage() {
 	}
 	if h.mix.Resends {
 		h.resendDuringFaults()
+	} else if failure == deadLetterFailure { // drain deletes the duplicates
+		for range pick(h.rng, []int{0, 1, 6}) {
+			h.resendWithoutDeleting()
+		}
 	}
 	h.sleep(d / 2)
 	h.rec.Op("the outage ends")

@@ -30,6 +30,7 @@ type replacements struct {
 	readers  map[store.QueueID][]reader
 	listedAt time.Time
 	last     *replacement // nil once its message is released
+	resent   *replacement // the last one of a dead letter, or nil
 }
 
 type replacement struct {
@@ -62,17 +63,22 @@ func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo fu
 		return store.ForOutcome, nil
 	}
 	started := &replacement{own, message.View(v).QueueOffset(), time.Now()}
-	r.last = started
 	purpose := store.ForReplacement
 	// A further outcome need not grow. A resend does, so it waits until the group has finished the earlier ones.
-	if message.IsRetryTopic(own.queue.Topic) || isResend && !r.hasRetriesLocked(group) {
+	if message.IsRetryTopic(own.queue.Topic) || isResend && !r.hasRetriesLocked(group) && !p.resendsOverfillLocked() {
 		purpose = store.ForDelivery
+	}
+	r.last = started
+	resentBefore := r.resent
+	if isResend {
+		r.resent = started
 	}
 	return purpose, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.last == started {
 			r.last = nil
+			r.resent = resentBefore
 		}
 	}
 }
@@ -94,6 +100,19 @@ func (p *Policy) OnlyPlace(group string, v message.View) (queue store.QueueID, o
 		}
 	}
 	return queue, offset, places == 1
+}
+
+// resendsOverfillLocked reports whether resends must stop, because their caller may never delete the dead letters.
+// A lowered MaxBytes causes a deficit too, so there they continue while the deletions follow.
+func (p *Policy) resendsOverfillLocked() bool {
+	st, last := p.Storage.Store(), p.replacements.resent
+	ofDisk, ofMaxBytes := st.Deficits()
+	if ofDisk || !ofMaxBytes || last == nil {
+		return ofDisk
+	}
+	q := last.queue
+	isStored := st.MinOffset(q.Topic, q.ID) <= last.offset && last.offset < st.MaxOffset(q.Topic, q.ID)
+	return isStored && !p.Deleted.HasOffset(q.Topic, q.ID, last.offset)
 }
 
 // hasRetriesLocked reports whether a group has a backlog in its retry topic.
