@@ -67,6 +67,9 @@ func queueLags(queues []admin.QueueProgress) (lags []QueueLag) {
 // RocketMQ 4, and 5 with useServerSideResetOffset=false, can do this only for a group
 // without members. Otherwise the error is ErrNotSupported.
 //
+// A full durable broker treats finished messages as deleted if retries or dead letters
+// may have taken their room.
+//
 // If a broker cannot save the offsets, the call returns an error. The change is then in
 // effect, but a crash would undo it.
 //

@@ -74,8 +74,12 @@ func TestResendsWithoutDeletionsDoNotOverfillABroker(t *testing.T) {
 				h.kill()
 			}
 		}
-		assert.Less(h.t, h.size(), h.limit-h.limit/14, "the shares of cleaning and of receipts stay free")
+		h.assertLowerSharesAreFree()
 	})
+}
+
+func (h *fullHistory) assertLowerSharesAreFree() {
+	assert.Less(h.t, h.size(), h.limit-h.limit/14, "the shares of cleaning and of receipts stay free")
 }
 
 // fillWithDeadLetters leaves the handlers failing.

@@ -61,6 +61,11 @@ func (r *replacementRig) sendBack(offset int) error {
 	return second(protocol.Call(r.t.Context(), masterConn(r.t, r.c), &q))
 }
 
+func (r *replacementRig) commit(offset int64) {
+	q := &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "T", Offset: offset}
+	require.NoError(r.t, second(protocol.Call(r.t.Context(), masterConn(r.t, r.c), q)))
+}
+
 // outcomes counts the retries and dead letters.
 func (r *replacementRig) outcomes() int64 {
 	synctest.Wait()
@@ -127,8 +132,7 @@ func TestAReplacementKeepsTheCommitBeforeIt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newReplacementRig(t, sendBackKinds["timer"])
 		require.NoError(t, r.sendBack(0))
-		commit := &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "T", Offset: 1}
-		require.NoError(t, second(protocol.Call(t.Context(), masterConn(t, r.c), commit)))
+		r.commit(1)
 		require.NoError(t, r.sendBack(1))
 		dir := r.c.Master("broker-a").Dir()
 		require.NoError(t, r.c.Kill("broker-a", 0))
@@ -163,5 +167,32 @@ func TestACrashLoopDoesNotOverfillADisk(t *testing.T) {
 			h.killAfterSendBacks()
 			h.sleep(3 * time.Second)
 		}
+	})
+}
+
+// Each retry that a reset repeats would begin another chain of retries.
+func TestResetsOfRetriesDoNotOverfillABroker(t *testing.T) {
+	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{128 << 10}}, func(h *fullHistory) {
+		h.mix.RetryIn = time.Second
+		h.setFailure(retryInFailure)
+		h.sendUntilRefused()
+		for range 30 {
+			h.resetDuringFaults()
+		}
+		h.assertLowerSharesAreFree()
+	})
+}
+
+func TestAResetSkipsAReplacedMessageWhileTheBrokerIsFull(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newReplacementRig(t, sendBackKinds["timer"])
+		admin, queue := r.c.Admin(), pocketmq.MessageQueue{Topic: "T", BrokerName: "broker-a"}
+		require.NoError(t, r.sendBack(0))
+		r.commit(3)
+
+		offsets, err := admin.ResetOffsets(t.Context(), "G", "T", time.Time{})
+		require.NoError(t, err)
+		assert.Equal(t, map[pocketmq.MessageQueue]int64{queue: 1}, offsets)
+		assert.ErrorIs(t, admin.SetOffset(t.Context(), "G", queue, 0), pocketmq.ErrOffsetOutOfRange)
 	})
 }

@@ -16,7 +16,7 @@ func (h *Handlers) resetLite(ctx context.Context, q *protocol.ResetOffsetRequest
 	if err := h.ForgetPopped(ctx, ofParent, func() {
 		targets := make(map[string]int64)
 		for queue := range h.Meta.LiteQueues(q.Topic) {
-			if targets[queue], err = h.resetTarget(&protocol.ResetOffsetRequest{Topic: queue, Time: q.Time}, 0); err != nil {
+			if targets[queue], err = h.resetTarget(&protocol.ResetOffsetRequest{Topic: queue, Time: q.Time}, 0, 0); err != nil {
 				return
 			}
 		}

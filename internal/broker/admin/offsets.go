@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -46,11 +47,12 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		return nil, protocol.Errorf(protocol.InvalidParameter, "reset of group %s in topic %s to offset %d: name a queue ID too", q.Group, q.Topic, *q.Offset)
 	}
 	targets := make(map[int]int64, last-first+1)
+	floors := h.ResetFloors(q.Topic)
 	for id := first; id <= last; id++ {
 		if err := ctx.Err(); err != nil {
 			return nil, err // nothing has changed yet
 		}
-		offset, err := h.resetTarget(q, id)
+		offset, err := h.resetTarget(q, id, floors[id])
 		if err != nil {
 			return nil, err
 		}
@@ -72,7 +74,11 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	}
 	moves := make(map[int]int64, len(targets))
 	for id, offset := range targets {
-		switch committed, ok := h.Meta.Offsets.Query(q.Group, q.Topic, id); {
+		committed, ok := h.Meta.Offsets.Query(q.Group, q.Topic, id)
+		_, hasFloor := floors[id]
+		keepsReplacement := hasFloor && ok && offset == committed && q.Topic == message.RetryTopic(q.Group) // a move would end its mark
+		switch {
+		case keepsReplacement:
 		case !backwardOnly || ok && offset <= committed:
 			moves[id] = offset
 		case ok:
@@ -114,20 +120,21 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	return &protocol.ResetOffsetResponse{Offsets: targets}, nil
 }
 
-// resetTarget returns the offset that a reset selects in one queue.
-func (h *Handlers) resetTarget(q *protocol.ResetOffsetRequest, id int) (int64, error) {
+// resetTarget returns the offset that a reset selects in one queue. The messages below floor count as deleted.
+func (h *Handlers) resetTarget(q *protocol.ResetOffsetRequest, id int, floor int64) (int64, error) {
 	switch st := h.Storage.Store(); {
 	case q.Offset != nil:
-		low, high := st.MinOffset(q.Topic, id), st.MaxOffset(q.Topic, id)
+		low, high := max(st.MinOffset(q.Topic, id), floor), st.MaxOffset(q.Topic, id)
 		if at := *q.Offset; at < low || at > high {
-			return 0, protocol.Errorf(protocol.SystemError, "offset %d is outside of topic %s queue %d, whose offsets are %d to %d", at, q.Topic, id, low, high)
+			return 0, protocol.Errorf(protocol.SystemError, "offset %d %s %s queue %d, whose offsets are %d to %d",
+				at, remark.OutsideQueue, q.Topic, id, low, high)
 		}
 		return *q.Offset, nil
 	case q.Time.IsZero():
 		return st.MaxOffset(q.Topic, id), nil
 	default:
 		offset, err := st.OffsetByTime(q.Topic, id, wholeMillis(q.Time), store.LowerBoundary)
-		return offset, h.Storage.ReadError(err)
+		return max(offset, floor), h.Storage.ReadError(err)
 	}
 }
 

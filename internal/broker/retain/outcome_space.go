@@ -29,8 +29,9 @@ type replacements struct {
 	mu       sync.Mutex // guards the rest; taken before the locks of Policy.readers
 	readers  map[store.QueueID][]reader
 	listedAt time.Time
-	last     *replacement // nil once its message is released
-	resent   *replacement // the last one of a dead letter, or nil
+	last     *replacement            // nil once its message is released
+	resent   *replacement            // the last one of a dead letter, or nil
+	ends     map[store.QueueID]int64 // see endIn; replaced as a whole
 }
 
 type replacement struct {
@@ -69,16 +70,18 @@ func (p *Policy) Replace(group string, position int64) (_ store.Purpose, undo fu
 		purpose = store.ForDelivery
 	}
 	r.last = started
-	resentBefore := r.resent
+	resentBefore, endsBefore := r.resent, r.ends
 	if isResend {
 		r.resent = started
+	} else {
+		p.noteEndLocked(own.queue, placesOf(v)[own.queue]+1)
 	}
 	return purpose, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.last == started {
 			r.last = nil
-			r.resent = resentBefore
+			r.resent, r.ends = resentBefore, endsBefore
 		}
 	}
 }

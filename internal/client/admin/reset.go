@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -30,7 +32,7 @@ func (a *Admin) SetOffset(ctx context.Context, group string, q message.Queue, of
 		return fmt.Errorf("%s does not reset single queues, and moved the group to %v instead: %w", m.name, resp.Offsets, protocol.ErrNotSupported)
 	case code == protocol.InvalidParameter:
 		return protocol.Tagged(err.Error(), protocol.ErrInvalidConfig, err)
-	case code == protocol.SystemError && a.outOfRange(ctx, m, q, offset):
+	case code == protocol.SystemError && (strings.Contains(err.Error(), remark.OutsideQueue) || a.outOfRange(ctx, m, q, offset)):
 		return protocol.Tagged(err.Error(), protocol.ErrOffsetOutOfRange, err)
 	}
 	return err

@@ -15,3 +15,6 @@ const (
 
 // NoRoomForNew is part of the refusal of a new group, topic or subscription on a full disk.
 const NoRoomForNew = "has no room for the new"
+
+// OutsideQueue is part of the refusal of a reset to an offset that is deleted, counts as deleted, or is beyond the end.
+const OutsideQueue = "is outside of topic"
