@@ -107,6 +107,7 @@ type diskProbe struct {
 	checkpoints                int64 // signals.checkpoints then
 	unwrittenKeys              int64 // bytes of the key index that were only in memory
 	config                     configState
+	isDeleting                 bool // a reader may have kept a deleted file open
 
 	done chan struct{} // closed when the other fields are set
 	free int64
@@ -171,6 +172,7 @@ func (g *diskGuard) beginMeasurement() *diskProbe {
 	g.measuredAt.Store(nowMillis())
 	probe := &diskProbe{begun: time.Now(), first: g.log.First(), dispatched: g.dispatched(), written: g.log.Written()}
 	probe.checkpoints = g.signals.checkpoints.Load()
+	probe.isDeleting = g.log.Handles.MayHoldRemoved()
 	probe.config = g.readConfigState()
 	index := g.index.Size()
 	probe.unwrittenKeys = index.Unwritten

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -151,4 +152,27 @@ func TestTheReplacementOfAnOwnersFileCausesNoDeficit(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A disk frees a deleted file only when its last reader closes it.
+func TestADeletedFileThatIsStillReadCausesNoDeficit(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows removes no open file")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		d := newLogDisk(t)
+		d.put("a", 2, 400)
+		d.leave(2000)
+		path := filepath.Join(t.TempDir(), "deleted")
+		require.NoError(t, os.WriteFile(path, nil, 0o600))
+		reader, err := d.log.Handles.Acquire(path)
+		require.NoError(t, err)
+		require.NoError(t, d.log.Handles.Remove(d.log.Disk, path, path))
+
+		d.leave(200)
+		assert.Equal(t, noDeficit, d.guard.ledger.state().floors[0].deficit)
+		d.log.Handles.Release(reader)
+		d.leave(200)
+		assert.Equal(t, uncleanable, d.guard.ledger.state().floors[0].deficit, "another program has the space")
+	})
 }

@@ -12,9 +12,10 @@ const MaxHandles = 16
 type Handles struct {
 	// mu guards all fields, including those of the handles. It is held while a
 	// file is opened or closed.
-	mu     sync.Mutex
-	open   []*Handle // most recently used last
-	closed bool
+	mu      sync.Mutex
+	open    []*Handle // most recently used last
+	closing int       // dropped handles that are still in use
+	closed  bool
 }
 
 // Handle is a file that is open for reading.
@@ -67,6 +68,7 @@ func (h *Handles) Release(f *Handle) {
 	defer h.mu.Unlock()
 	f.users--
 	if f.users == 0 && f.dropped {
+		h.closing--
 		_ = f.Close() // read-only, so nothing can be lost
 	}
 }
@@ -75,9 +77,11 @@ func (h *Handles) dropLocked(i int) {
 	f := h.open[i]
 	h.open = append(h.open[:i], h.open[i+1:]...)
 	f.dropped = true
-	if f.users == 0 {
-		_ = f.Close() // read-only, so nothing can be lost
+	if f.users > 0 {
+		h.closing++
+		return
 	}
+	_ = f.Close() // read-only, so nothing can be lost
 }
 
 // evict closes a file. If it is in use, its last user closes it.
@@ -99,6 +103,13 @@ func (h *Handles) Remove(disk FS, file, path string) error {
 	err := disk.Remove(path)
 	h.evict(file) // a reader may have opened it meanwhile
 	return err
+}
+
+// MayHoldRemoved reports whether a reader may still keep the space of a removed file.
+func (h *Handles) MayHoldRemoved() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.closing > 0
 }
 
 // Close closes the unused files. Each of the others is closed by its last user.
