@@ -45,7 +45,9 @@ func Replaces(v message.View) bool { return markOf(v) == Replacement }
 
 // ChangedBy reports whether a state record changes the state of this kind.
 func (k Kind) ChangedBy(v message.View) bool {
-	return k == KindOf(v) || k == DelayLevel && LeavesLevel(v) || k == Pop && Replaces(v)
+	closesDelayed := k == DelayLevel && LeavesLevel(v)
+	marksEntry := k == Pop && Replaces(v)
+	return k == KindOf(v) || closesDelayed || marksEntry
 }
 
 // Closes returns the position of the entry that v closes, or 0.
