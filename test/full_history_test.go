@@ -370,25 +370,9 @@ func (h *fullHistory) replay() {
 	}
 	h.sleep(time.Minute)
 	for range pick(h.rng, []int{0, 1, 8}) {
-		h.resetDuringFaults()
+		pick(h.rng, []func(){h.resetDuringFaults, h.seekDuringFaults})()
 	}
 	h.setFailure("")
-}
-
-// resetDuringFaults makes each group read its topic and its retries again.
-func (h *fullHistory) resetDuringFaults() {
-	h.rec.Op("reset the topics and the retries")
-	for _, g := range h.groups {
-		for _, topic := range []string{g.topic(), message.RetryTopic(g.name)} {
-			h.allowRepeats(g)
-			_, err := h.c.Admin().ResetOffsets(h.t.Context(), g.name, topic, time.Time{})
-			if lacksRetries := topic != g.topic() && errors.Is(err, pocketmq.ErrNoRoute); !lacksRetries {
-				require.NoError(h.t, err)
-			}
-		}
-	}
-	h.sleep(2500 * time.Millisecond)
-	h.allowRepeats(h.groups...)
 }
 
 // resumeDuringOutage resumes the discarded transactions while every handler fails. The outage lasts until drain.

@@ -172,12 +172,20 @@ func TestACrashLoopDoesNotOverfillADisk(t *testing.T) {
 
 // Each retry that a reset repeats would begin another chain of retries.
 func TestResetsOfRetriesDoNotOverfillABroker(t *testing.T) {
+	rewindRepeatedly(t, (*fullHistory).resetDuringFaults)
+}
+
+func TestSeeksInRetriesDoNotOverfillABroker(t *testing.T) {
+	rewindRepeatedly(t, (*fullHistory).seekDuringFaults)
+}
+
+func rewindRepeatedly(t *testing.T, rewind func(*fullHistory)) {
 	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{128 << 10}}, func(h *fullHistory) {
 		h.mix.RetryIn = time.Second
 		h.setFailure(retryInFailure)
 		h.sendUntilRefused()
 		for range 30 {
-			h.resetDuringFaults()
+			rewind(h)
 		}
 		h.assertLowerSharesAreFree()
 	})
@@ -194,5 +202,22 @@ func TestAResetSkipsAReplacedMessageWhileTheBrokerIsFull(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, map[pocketmq.MessageQueue]int64{queue: 1}, offsets)
 		assert.ErrorIs(t, admin.SetOffset(t.Context(), "G", queue, 0), pocketmq.ErrOffsetOutOfRange)
+	})
+}
+
+// A consumer could otherwise hold a retry that the broker does not keep, and wait for the room to pass it on.
+func TestASeekSkipsTheFinishedRetriesOfAFullBroker(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newReplacementRig(t, protocol.ConsumerSendMsgBackRequest{Delay: time.Minute})
+		time.Sleep(2 * time.Minute)
+		conn, topic := masterConn(t, r.c), "%RETRY%G"
+		require.NoError(t, second(protocol.Call(t.Context(), conn, &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: topic, Offset: 1})))
+
+		got, err := protocol.Call(t.Context(), conn, &protocol.PullMessageRequest{
+			Group: "G", Topic: topic, MaxMessages: 1, HasExpression: true, Expression: "*", Suspend: time.Second,
+		})
+		require.NoError(t, err)
+		assert.Equal(t, protocol.PullOffsetMoved, got.Code)
+		assert.EqualValues(t, 1, got.NextBeginOffset)
 	})
 }

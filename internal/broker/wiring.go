@@ -238,6 +238,7 @@ func (b *Broker) wireConsuming(log *logstate.Log, deleted pop.Deleted, scanner *
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
 		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Pull, Renew: b.progress.Peek, Chaos: b.chaos,
+		ResetFloors: b.retention.ResetFloors,
 	})
 	b.progress.Pulled, b.retention.Tracker = b.pull.Offset, b.progress
 	b.lite = litetopics.New(b.mux, litetopics.Config{
@@ -247,6 +248,7 @@ func (b *Broker) wireConsuming(log *logstate.Log, deleted pop.Deleted, scanner *
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,
 		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks, Progress: b.progress, ProducerJoined: b.transactions.ProducerJoined,
+		ResetFloors: b.retention.ResetFloors,
 	})
 }
 

@@ -124,10 +124,14 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 func (h *Handlers) resetTarget(q *protocol.ResetOffsetRequest, id int, floor int64) (int64, error) {
 	switch st := h.Storage.Store(); {
 	case q.Offset != nil:
-		low, high := max(st.MinOffset(q.Topic, id), floor), st.MaxOffset(q.Topic, id)
+		low, high := st.MinOffset(q.Topic, id), st.MaxOffset(q.Topic, id)
 		if at := *q.Offset; at < low || at > high {
 			return 0, protocol.Errorf(protocol.SystemError, "offset %d %s %s queue %d, whose offsets are %d to %d",
 				at, remark.OutsideQueue, q.Topic, id, low, high)
+		}
+		if *q.Offset < floor {
+			return 0, protocol.Errorf(protocol.SystemError, "offset %d %s %s queue %d: the broker is full, and has reused the room "+
+				"of the finished messages; use an offset from %d on", *q.Offset, remark.OutsideQueue, q.Topic, id, floor)
 		}
 		return *q.Offset, nil
 	case q.Time.IsZero():

@@ -27,6 +27,8 @@ type Config struct {
 	// BeforeCommit and KeepWindow keep a queue's POP state in step with its commits.
 	BeforeCommit func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64) error
 	KeepWindow   func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest)
+	// ResetFloors is retain.Policy.ResetFloors.
+	ResetFloors func(topic string) map[int]int64
 
 	Storage  *storage.Storage
 	Meta     *metadata.Metadata

@@ -96,8 +96,9 @@ func (h *Handlers) updateConsumerOffset(
 	case h.Meta.OtherIncarnation(q.Topic, q.QueueID, q.Incarnation):
 		return &protocol.UpdateConsumerOffsetResponse{Ignored: true}, nil
 	}
-	at := metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}
 	previous, hasOffset := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID)
+	q = h.limitSeek(q, previous)
+	at := metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}
 	if !hasOffset {
 		if err := h.Progress.Read(ctx, q.Group, q.Topic); err != nil {
 			return nil, err
@@ -118,6 +119,21 @@ func (h *Handlers) updateConsumerOffset(
 		h.Progress.AwaitConfirmed(ctx, q.Group, q.Topic)
 	}
 	return &protocol.UpdateConsumerOffsetResponse{Ignored: !stored}, nil
+}
+
+// limitSeek returns the commit of a seek without the messages that a reset would treat as deleted.
+func (h *Handlers) limitSeek(q *protocol.UpdateConsumerOffsetRequest, previous int64) *protocol.UpdateConsumerOffsetRequest {
+	if !q.Replay || q.Offset >= previous {
+		return q
+	}
+	floor := min(h.ResetFloors(q.Topic)[q.QueueID], previous)
+	if q.Offset >= floor {
+		return q
+	}
+	limited := *q
+	limited.Offset = floor
+	limited.Window = nil
+	return &limited
 }
 
 func validWindow(q *protocol.UpdateConsumerOffsetRequest) bool {

@@ -103,10 +103,25 @@ func (h *Handlers) get(ctx context.Context, st *store.Store, q *protocol.PullMes
 			return got, err
 		}
 	} else if q.Suspend > 0 {
+		if floor := h.seekFloor(q); floor > max(q.Offset, 0) {
+			return store.GetResult{Status: store.GetTooSmall, Next: floor, Min: floor, Max: st.MaxOffset(q.Topic, q.QueueID)}, nil
+		}
 		h.Replayed(ctx, q.Group, r)
 	}
 	r.Reuse = true
 	return h.Scanner.Get(st, r, sel)
+}
+
+// seekFloor returns the first retry that a consumer gets after a seek, or 0. It could not send an earlier one back.
+func (h *Handlers) seekFloor(q *protocol.PullMessageRequest) int64 {
+	if !message.IsRetryTopic(q.Topic) {
+		return 0
+	}
+	committed, _ := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID)
+	if q.Offset >= committed {
+		return 0
+	}
+	return min(h.ResetFloors(q.Topic)[q.QueueID], committed)
 }
 
 func (h *Handlers) offsetOf(session *node.Session, q *protocol.PullMessageRequest) metadata.Offset {

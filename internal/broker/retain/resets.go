@@ -5,7 +5,7 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// A replacement has taken the room of its message. While the broker is full, a reset therefore
+// A replacement has taken the room of its message. While the broker is full, a reset or a seek therefore
 // treats that message as deleted, although the cleaner may not have reached its file yet.
 
 // ResetFloors returns the first offset to which a reset may return, for the queues of a topic that have such a limit.
