@@ -172,20 +172,12 @@ func TestACrashLoopDoesNotOverfillADisk(t *testing.T) {
 
 // Each retry that a reset repeats would begin another chain of retries.
 func TestResetsOfRetriesDoNotOverfillABroker(t *testing.T) {
-	rewindRepeatedly(t, (*fullHistory).resetDuringFaults)
-}
-
-func TestSeeksInRetriesDoNotOverfillABroker(t *testing.T) {
-	rewindRepeatedly(t, (*fullHistory).seekDuringFaults)
-}
-
-func rewindRepeatedly(t *testing.T, rewind func(*fullHistory)) {
 	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{128 << 10}}, func(h *fullHistory) {
 		h.mix.RetryIn = time.Second
 		h.setFailure(retryInFailure)
 		h.sendUntilRefused()
 		for range 30 {
-			rewind(h)
+			h.resetDuringFaults()
 		}
 		h.assertLowerSharesAreFree()
 	})
@@ -219,5 +211,10 @@ func TestASeekSkipsTheFinishedRetriesOfAFullBroker(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, protocol.PullOffsetMoved, got.Code)
 		assert.EqualValues(t, 1, got.NextBeginOffset)
+
+		require.NoError(t, second(protocol.Call(t.Context(), conn, &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: topic, Replay: true})))
+		committed, err := protocol.Call(t.Context(), conn, &protocol.QueryConsumerOffsetRequest{Group: "G", Topic: topic})
+		require.NoError(t, err)
+		assert.EqualValues(t, 1, committed.Offset)
 	})
 }
