@@ -145,7 +145,7 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	ld.gain += hidden
 	state.load = ld
 	state.floors = g.floorsOf(state, isSettled)
-	plan := cleaningPlan{budget: maxCarryStep}
+	plan := cleaningPlan{budget: maxCarryStep, stalled: d.stalled}
 	for i, f := range state.floors {
 		l := state.limits[i]
 		spare := l.free - l.reserved(ld)
@@ -170,13 +170,13 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 }
 
 // stretch returns how many files are worth cleaning for space. While appends wait, any that gain
-// p.least are. Otherwise an eighth of them must be garbage, which limits the copying.
+// p.least or precede a stalled delivery are. Otherwise an eighth of them must be garbage, which limits the copying.
 func (p cleaningPlan) stretch(s *survey, reach int) int {
 	reach = min(reach, len(s.files)-1)
 	if n := s.stretchWithin(7, reach); n > 0 || p.least == 0 {
 		return n
 	}
-	return cmp.Or(s.stretchToGain(p.least, reach), s.stretchOfTombstones(p.least, reach))
+	return cmp.Or(s.stretchToGain(p.least, reach), s.stretchOfTombstones(p.least, reach), s.stretchBefore(p.stalled, reach))
 }
 
 // verdict is the result of a measurement.

@@ -24,6 +24,7 @@ type ledger struct {
 		fanOut  int64 // the largest of any cost or survey
 		largest int64 // of the kept records that the last survey has counted, or that followed it
 		refusal refusal
+		stall   stall
 		// keyDensity is the largest of any cost.
 		keyDensity float64
 		metadata   metadataGrowth
@@ -64,6 +65,7 @@ type cleaningPlan struct {
 	least     int64 // the least gain that is worth copying the whole log; 0 while no append waits
 	budget    int64 // of one step
 	rolls     int64 // the first position of the last file if only that is worth it, or 0
+	stalled   int64 // see stall.position
 	readsKeys bool  // appends wait, and compacted queues may have more garbage than is known
 }
 
@@ -122,6 +124,9 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	}
 	if err := l.checkLocked(checked, p, opt.Serves); err != nil {
 		return err
+	}
+	if p == ForDelivery && opt.Serves == l.mu.stall.serves {
+		l.mu.stall = stall{}
 	}
 	if p == ForMessage && k.perReader > 0 { // only a survey knows the readers of a new queue
 		k.later += l.newQueueBytes(b) * max(unknownReaders-readers, 0)
@@ -193,6 +198,9 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 		}
 		if free >= floor {
 			continue
+		}
+		if p == ForDelivery && state.floors[i].needsFirstFile(k) {
+			l.mu.stall.refused(serves, l.log.First())
 		}
 		neverFits := l.isOversized(lim, k)
 		exceedsMargin := p == ForMessage && k.bytes > lim.unit()/4 || k.later > lim.unit()/4
@@ -276,9 +284,8 @@ func (l *ledger) mayUseLastBytes(f floors, k cost, p Purpose, serves int64) bool
 	}
 	files := l.log.Files()
 	if f.deficit == sharesShrunk { // a step would have to copy the served record too
-		mayExceedShare := k.bytes > f.gain/2
 		isInFirstFile := l.log.Search(files, serves) == 0 // a record from an earlier file has moved, to any other
-		return mayExceedShare && isInFirstFile
+		return f.needsFirstFile(k) && isInFirstFile
 	}
 	return serves <= files[0].Base || l.log.BytesUpTo(files, serves-1)-files[0].Header.Bytes <= 2*l.cfg.FileSize
 }
@@ -380,6 +387,7 @@ type demands struct {
 	fanOut            int64
 	keyDensity        float64
 	refused           int64 // refusal.extra, or 0
+	stalled           int64 // see stall.position
 	metadataGrows     bool  // so a measurement may see a file together with its replacement
 }
 
@@ -388,6 +396,7 @@ func (l *ledger) demands(fanOut int64) demands {
 	defer l.mu.Unlock()
 	l.mu.fanOut = max(l.mu.fanOut, fanOut)
 	d := demands{borrowed: l.mu.step.borrowed, stepEnd: l.mu.step.end, fanOut: l.mu.fanOut, keyDensity: l.mu.keyDensity}
+	d.stalled = l.mu.stall.position(l.log.First())
 	d.metadataGrows = l.mu.metadata.unseen > 0
 	if l.mu.refusal.isRecent() {
 		d.refused = l.mu.refusal.extra

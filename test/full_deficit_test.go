@@ -277,3 +277,46 @@ func TestManyGroupsOfManyLiteTopicsStayWithinTheLimit(t *testing.T) {
 			r.withinLimit()
 		})
 }
+
+// The late group keeps a message whose room a retry has taken, and its own retries wait for those of the first group.
+func TestLargeRetriesAreDeliveredAfterAGroupJoinsLate(t *testing.T) {
+	joins := map[string]time.Duration{"before the first commit": 3675 * time.Millisecond, "after it": 5200 * time.Millisecond}
+	eachInBubble(t, joins, func(t *testing.T, joinsAfter time.Duration) {
+		broker := pocketmq.BrokerConfig{
+			MinFreeBytes: smallLimit / 6, CommitLogFileSize: smallLimit / 64,
+			FreeBytes: func(dir string) (int64, error) { return max(smallLimit+80<<10-diskUsage(dir), 0), nil },
+		}
+		c := run(t, pocketmq.ClusterConfig{
+			Dir: t.TempDir(), Durable: true, Groups: pair(0, broker),
+			Topics: map[string]int{"T": 4}, Subscriptions: map[string][]string{"first": {"T"}},
+		})
+		p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+		send := func(delay time.Duration) error {
+			defer synctest.Wait()
+			return second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 320_000), Delay: delay}))
+		}
+		for range 4 {
+			require.NoError(t, send(time.Minute))
+		}
+		for send(0) == nil {
+			continue
+		}
+		outageEnd := time.Now().Add(2 * joinsAfter)
+		handler := func(context.Context, []*pocketmq.MessageExt) error {
+			if time.Now().Before(outageEnd) {
+				return pocketmq.RetryIn(errTrial, 300*time.Millisecond)
+			}
+			return nil
+		}
+		for _, group := range []string{"first", "late"} {
+			consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all("T"), Handler: handler})
+			time.Sleep(joinsAfter)
+		}
+
+		time.Sleep(5 * time.Minute)
+		status := c.Master("broker-a").Status()
+		assert.Empty(t, status.Kept)
+		assert.Zero(t, status.PendingTimers)
+		assert.NoError(t, send(0))
+	})
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
@@ -82,7 +83,8 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 			return illegal
 		}
 		bytes = batch.Bytes()
-		at, err = h.Replica.Append(ctx, batch, replication.Options{Wait: replication.WaitIfFailover, Purpose: purpose, Serves: q.Position})
+		serves := cmp.Or(statemark.ClosedBy(&rec), q.Position) // the mark of a replacement has the position after any move
+		at, err = h.Replica.Append(ctx, batch, replication.Options{Wait: replication.WaitIfFailover, Purpose: purpose, Serves: serves})
 		return err
 	}
 	err = h.Outcome(q.Group, q.Position, rec, h.markingReplacements(ctx, q.Group, v, write))
