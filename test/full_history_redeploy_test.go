@@ -59,12 +59,22 @@ func (h *fullHistory) switchReader() {
 		g.runsAs = pick(h.rng, []readerKind{lightReader, lightPopReader})
 	case liteRoute:
 		if h.mix.MaxAge == 0 { // a parent and its lite topics expire separately, so a change can miss a few reports
-			g.runsAs = pick(h.rng, append(slices.Clone(topicReaders), liteReader, liteReader))
+			g.runsAs = h.drawReaderOfParent(g)
 		}
 	default:
 		g.runsAs = pick(h.rng, topicReaders)
 	}
 	h.startGroup(g)
+}
+
+// drawReaderOfParent does not return to lite consumers while the group may have an unfinished
+// message without a lite topic. Only an ordinary consumer gets that.
+func (h *fullHistory) drawReaderOfParent(g *fullGroup) readerKind {
+	kind := pick(h.rng, append(slices.Clone(topicReaders), liteReader, liteReader))
+	if kind == liteReader && slices.Contains(h.mix.Routes, plainRoute) && h.keptIn(g, "T") > 0 {
+		return g.runsAs
+	}
+	return kind
 }
 
 // broadcast runs a group, or a new one, with a broadcasting member. That finishes no message of a subscription.
