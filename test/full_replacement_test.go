@@ -62,6 +62,7 @@ func (r *replacementRig) sendBack(offset int) error {
 }
 
 func (r *replacementRig) commit(offset int64) {
+	synctest.Wait() // a running survey would see the commit, and have the finished messages deleted
 	q := &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "T", Offset: offset}
 	require.NoError(r.t, second(protocol.Call(r.t.Context(), masterConn(r.t, r.c), q)))
 }
