@@ -40,7 +40,7 @@ type Handlers struct {
 	Delays    func() *delay.Service // returns nil unless the broker delivers delayed messages
 
 	// ResetFloors is retain.Policy.ResetFloors.
-	ResetFloors func(topic string) map[int]int64
+	ResetFloors func(group, topic string) map[int]int64
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop
 	// in between. Every administrative change of offsets goes through it.
 	ForgetPopped   func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error

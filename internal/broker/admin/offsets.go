@@ -47,7 +47,7 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		return nil, protocol.Errorf(protocol.InvalidParameter, "reset of group %s in topic %s to offset %d: name a queue ID too", q.Group, q.Topic, *q.Offset)
 	}
 	targets := make(map[int]int64, last-first+1)
-	floors := h.ResetFloors(q.Topic)
+	floors := h.ResetFloors(q.Group, q.Topic)
 	for id := first; id <= last; id++ {
 		if err := ctx.Err(); err != nil {
 			return nil, err // nothing has changed yet

@@ -28,7 +28,7 @@ type Config struct {
 	BeforeCommit func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64) error
 	KeepWindow   func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest)
 	// ResetFloors is retain.Policy.ResetFloors.
-	ResetFloors func(topic string) map[int]int64
+	ResetFloors func(group, topic string) map[int]int64
 
 	Storage  *storage.Storage
 	Meta     *metadata.Metadata

@@ -126,10 +126,12 @@ func (h *Handlers) limitSeek(q *protocol.UpdateConsumerOffsetRequest, previous i
 	if !q.Replay || q.Offset >= previous {
 		return q
 	}
-	floor := min(h.ResetFloors(q.Topic)[q.QueueID], previous)
+	floor := h.ResetFloors(q.Group, q.Topic)[q.QueueID]
 	if q.Offset >= floor {
 		return q
 	}
+	h.env.Log.Info("a seek is committed at a later offset: the broker is full, and has reused the room of the finished messages",
+		"group", q.Group, "topic", q.Topic, "queue", q.QueueID, "requested", q.Offset, "committed", floor)
 	limited := *q
 	limited.Offset = floor
 	limited.Window = nil

@@ -41,7 +41,7 @@ type Config struct {
 	// Unfinished reads in place of Scanner at an offset that the group has popped.
 	Unfinished func(group string, r store.GetRequest, f scan.Filter) (_ store.GetResult, popped bool, _ error)
 	// ResetFloors is retain.Policy.ResetFloors.
-	ResetFloors func(topic string) map[int]int64
+	ResetFloors func(group, topic string) map[int]int64
 	// Replayed reports a consumer that follows a queue from an offset of its own choice.
 	Replayed func(ctx context.Context, group string, r store.GetRequest)
 }

@@ -121,7 +121,7 @@ func (h *Handlers) seekFloor(q *protocol.PullMessageRequest) int64 {
 	if q.Offset >= committed {
 		return 0
 	}
-	return min(h.ResetFloors(q.Topic)[q.QueueID], committed)
+	return h.ResetFloors(q.Group, q.Topic)[q.QueueID]
 }
 
 func (h *Handlers) offsetOf(session *node.Session, q *protocol.PullMessageRequest) metadata.Offset {

@@ -8,8 +8,9 @@ import (
 // A replacement has taken the room of its message. While the broker is full, a reset or a seek therefore
 // treats that message as deleted, although the cleaner may not have reached its file yet.
 
-// ResetFloors returns the first offset to which a reset may return, for the queues of a topic that have such a limit.
-func (p *Policy) ResetFloors(topic string) map[int]int64 {
+// ResetFloors returns the first offset to which a group may return, for the queues of a topic that have such a limit.
+// It is never after the committed offset, so it skips no unfinished message.
+func (p *Policy) ResetFloors(group, topic string) map[int]int64 {
 	st := p.Storage.Store()
 	if !p.Meta.KeepsUnconsumed() || st.Usage().RoomBytes != 0 {
 		return nil
@@ -22,6 +23,11 @@ func (p *Policy) ResetFloors(topic string) map[int]int64 {
 			floors[queue.ID] = min(rule.From, st.MaxOffset(topic, queue.ID))
 		default:
 			floors[queue.ID] = min(rule.From, p.replacements.endIn(queue))
+		}
+	}
+	for id, floor := range floors {
+		if committed, ok := p.Meta.Offsets.Query(group, topic, id); ok {
+			floors[id] = min(floor, committed)
 		}
 	}
 	return floors
