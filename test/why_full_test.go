@@ -316,3 +316,43 @@ func TestDeletedGroupsFreeTheirSpace(t *testing.T) {
 		}
 	})
 }
+
+// A few large messages hold most of the space. Many small ones come before or after them.
+func TestAFullBrokerWeighsMessagesOfDifferentSizes(t *testing.T) {
+	const largeKiB, largeCount, smallCount = 280, 5, 600
+	type scenario struct {
+		small, large pocketmq.Message
+		want         string
+	}
+	scenarios := map[string]scenario{
+		"timers":       {pocketmq.Message{Topic: "U", Delay: time.Hour}, pocketmq.Message{Topic: "T", Delay: time.Hour}, "about 5 scheduled messages of topic T:"},
+		"delay levels": {pocketmq.Message{Topic: "U", DelayLevel: 18}, pocketmq.Message{Topic: "T", DelayLevel: 18}, "about 5 scheduled messages of topic T:"},
+		"a backlog":    {pocketmq.Message{Topic: "U"}, pocketmq.Message{Topic: "U"}, "605 messages of topic U,"},
+	}
+	for order, smallBefore := range map[string]int{"large first": 0, "large between": smallCount / 3, "large last": smallCount} {
+		t.Run(order, func(t *testing.T) {
+			eachInBubble(t, scenarios, func(t *testing.T, s scenario) {
+				r := newUnreadRig(t)
+				send := func(m pocketmq.Message, size int) error {
+					m.Body = make([]byte, size)
+					_, _ = rand.Read(m.Body)
+					time.Sleep(10 * time.Millisecond)
+					return second(r.p.Send(t.Context(), &m))
+				}
+				sendMany := func(n int, m pocketmq.Message, size int) {
+					for range n {
+						require.NoError(t, send(m, size))
+					}
+				}
+				sendMany(smallBefore, s.small, 1)
+				sendMany(largeCount, s.large, largeKiB<<10)
+				sendMany(smallCount-smallBefore, s.small, 1)
+
+				err := send(s.large, 700<<10)
+				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+				assert.ErrorContains(t, err, s.want)
+				assert.InEpsilon(t, largeCount*largeKiB, offeredKiB(t, err.Error()), 0.15)
+			})
+		})
+	}
+}

@@ -1,68 +1,71 @@
 package broker
 
 import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// Limits of the sample of the timers, of the open transactions, and of each delay level.
+// Limits of one sample of pending messages. A refused send waits for it.
 const (
-	pendingSamples = 16
-	pendingBytes   = 1 << 20
+	maxSampleBytes = 8 << 20
+	maxSampleTime  = 20 * time.Millisecond
+	minSampleCount = 16 // these are read however long it takes
 )
 
 // pendingSizes estimates the size of the scheduled messages and open transactions. It waits for no
 // service, because their own refused appends call it.
 func (b *Broker) pendingSizes() []retain.Pending {
-	st := b.storage.Store()
-	list := b.tableSizes(b.timerState.Positions(), retain.Pending{})
-	list = append(list, b.tableSizes(b.transactions.State.Positions(), retain.Pending{Transactions: true})...)
-	for level := range b.delays.log.Levels() {
-		var positions []int64
-		next, end := b.delays.state.Pending(level)
-		for at := next; at < end; at += (end-next)/pendingSamples + 1 {
-			if units, _ := st.Units(message.ScheduleTopic, level, at, 1); len(units) > 0 {
-				positions = append(positions, units[0].Position)
-			}
+	delayed, _ := b.delays.state.Positions() // those of deleted topics hold no space
+	scheduled := b.sumSizes(slices.Concat(b.timerState.Positions(), delayed), retain.Pending{})
+	open := b.sumSizes(b.transactions.State.Positions(), retain.Pending{Transactions: true})
+	return slices.Concat(scheduled, open)
+}
+
+// sumSizes returns one entry of a kind for each topic. It reads the records in random order, so that a
+// sample that ends early stands for all. It overwrites positions, and skips unreadable records.
+func (b *Broker) sumSizes(positions []int64, kind retain.Pending) (list []retain.Pending) {
+	random := rand.New(rand.NewPCG(0, 0)) // the same messages give the same text
+	began := time.Now()
+	sums := make(map[string]retain.Pending)
+	var count, bytes int
+	for i := range positions {
+		isSlow := count >= minSampleCount && time.Since(began) > maxSampleTime
+		if isSlow || bytes > maxSampleBytes {
+			break
 		}
-		list = append(list, b.extrapolate(retain.Pending{}, positions, end-next)...)
-	}
-	return list
-}
-
-func (b *Broker) tableSizes(all []int64, kind retain.Pending) []retain.Pending {
-	var positions []int64
-	for i := 0; i < len(all); i += len(all)/pendingSamples + 1 {
-		positions = append(positions, all[i])
-	}
-	return b.extrapolate(kind, positions, int64(len(all)))
-}
-
-// extrapolate lets the records at some positions stand for a total number. It skips unreadable ones.
-func (b *Broker) extrapolate(kind retain.Pending, positions []int64, total int64) (list []retain.Pending) {
-	budget := pendingBytes
-	for _, position := range positions {
+		drawn := i + random.IntN(len(positions)-i)
+		position := positions[drawn]
+		positions[drawn] = positions[i]
+		count++
 		record, err := b.storage.Store().Record(position)
 		if err != nil {
 			continue
 		}
-		v := message.View(record)
-		topic := v.Topic()
-		if string(topic) == message.ScheduleTopic {
-			topic, _ = message.PropertyBytes(v.Properties(), message.PropRealTopic)
-		}
-		kind.Topic = string(topic)
-		kind.Bytes = retain.PendingBytes(v, kind.Topic)
-		list = append(list, kind)
-		budget -= len(record)
-		if budget <= 0 {
-			break
-		}
+		bytes += len(record)
+		topic := destinationOf(record)
+		sum := sums[topic]
+		sum.Messages++
+		sum.Bytes += retain.PendingBytes(record, topic)
+		sums[topic] = sum
 	}
-	for i := range list {
-		n := int64(len(list))
-		list[i].Messages = (total + int64(i)) / n // they add up to total
-		list[i].Bytes *= list[i].Messages
+	for topic, sum := range sums {
+		kind.Topic = topic
+		kind.Messages = sum.Messages * int64(len(positions)) / int64(count)
+		kind.Bytes = sum.Bytes * int64(len(positions)) / int64(count)
+		list = append(list, kind)
 	}
 	return list
+}
+
+// destinationOf returns the topic that a pending message will enter.
+func destinationOf(v message.View) string {
+	topic := v.Topic()
+	if string(topic) == message.ScheduleTopic {
+		topic, _ = message.PropertyBytes(v.Properties(), message.PropRealTopic)
+	}
+	return string(topic)
 }

@@ -30,7 +30,7 @@ type Policy struct {
 	Deleted pop.Deleted
 	Stats   *stats.Stats
 	Events  Events
-	// Pending lists the scheduled messages and open transactions. Full is called about once a second
+	// Pending sums the scheduled messages and open transactions. Full is called about once a second
 	// while sends are refused. Neither may wait for an append.
 	Pending func() []Pending
 	Full    func()

@@ -314,14 +314,7 @@ func (p *Policy) broadcastRemedy(b Backlog) string {
 
 // pendingHolders returns the scheduled messages, waiting retries and open transactions, by topic.
 func (p *Policy) pendingHolders() (list []holder) {
-	sums := make(map[Pending]Pending)
-	for _, part := range p.Pending() {
-		key := Pending{Topic: part.Topic, Transactions: part.Transactions}
-		part.Messages += sums[key].Messages
-		part.Bytes += sums[key].Bytes
-		sums[key] = part
-	}
-	for _, sum := range sums {
+	for _, sum := range p.Pending() {
 		what := "scheduled messages of topic " + sum.Topic
 		remedy := "wait for their delivery, or delete the topic (Admin.DeleteTopic)"
 		if group, retries := strings.CutPrefix(sum.Topic, message.RetryPrefix); retries {

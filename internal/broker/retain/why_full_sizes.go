@@ -14,8 +14,12 @@ import (
 // Estimates of what messages take of a limit: their records, and what the store reserves
 // for each light queue and lite topic. See docs/internals/space.md.
 
-// The size of a backlog is estimated from this many runs of messages.
-const sampleRuns, sampleRun = 4, 8
+// The size of a queue's backlog is estimated from about this many runs of messages. They cover all of a short one,
+// in which a few large messages may hold most of the space.
+const (
+	sampleRuns = 8
+	sampleRun  = 256
+)
 
 // entryBytes is about what a message takes in one light queue, in the consume queue and the checkpoints.
 const entryBytes = 100
@@ -100,12 +104,17 @@ func (p *Policy) meanSize(q store.QueueID, from int64) int64 {
 	st := p.Storage.Store()
 	from, end := max(from, st.MinOffset(q.Topic, q.ID)), st.MaxOffset(q.Topic, q.ID)
 	var bytes, count int64
-	for step := max((end-from)/sampleRuns, sampleRun); from < end; from += step {
-		units, _ := st.Units(q.Topic, q.ID, from, sampleRun) // the other runs suffice
+	gap := max((end-from)/sampleRuns-sampleRun, 0)
+	for from < end {
+		units, _ := st.Units(q.Topic, q.ID, from, sampleRun) // after an error the earlier runs suffice
+		if len(units) == 0 {
+			break
+		}
 		for _, u := range units {
 			bytes += int64(u.Size)
 			count++
 		}
+		from = units[len(units)-1].Offset + 1 + gap
 	}
 	return bytes / max(count, 1)
 }
