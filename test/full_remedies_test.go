@@ -208,3 +208,40 @@ func TestABroadcastingConsumerWithAssignedQueuesBeginsNoSubscription(t *testing.
 		require.Empty(t, subscriptions)
 	})
 }
+
+// A durable topic keeps its messages again once its last subscription has ended.
+func TestAFullBrokerDoesNotAdviseEndingTheLastSubscription(t *testing.T) {
+	requireAdvice := func(r *remedyRig, advice string) {
+		refusal := r.fill()
+		require.ErrorContains(r.t, refusal, advice)
+		require.NotContains(r.t, refusal.Error(), "DeleteSubscription")
+	}
+	eachInBubble(t, map[string]func(*testing.T) *remedyRig{
+		"a light queue": func(t *testing.T) *remedyRig {
+			r := newRemedyRig(t, map[string][]string{"G": {"%LMQ%a"}})
+			r.lightQueues = []string{"%LMQ%a"}
+			requireAdvice(r, "for consumer group G: consume or skip them (Admin.SkipBacklog)")
+			require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "%LMQ%a"))
+			return r
+		},
+		"a broadcasting group": func(t *testing.T) *remedyRig {
+			r := newRemedyRig(t, map[string][]string{"B": {"T"}})
+			r.start(pocketmq.ConsumerConfig{Group: "B", Model: pocketmq.Broadcasting})
+			requireAdvice(r, "give T a maximum age (TopicUpdate.MaxAge)")
+			require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{MaxAge: 10 * time.Second}))
+			return r
+		},
+		"an expired subscription": func(t *testing.T) *remedyRig {
+			r := newShortRetentionRig(t)
+			cfg := pocketmq.ConsumerConfig{Group: "G", Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }}
+			require.NoError(t, r.start(cfg).Close())
+			_ = r.fill()
+			r.expire(cfg)
+			requireAdvice(r, "consume them, or delete the topic (Admin.DeleteTopic)")
+			r.start(pocketmq.ConsumerConfig{Group: "G"})
+			return r
+		},
+	}, func(t *testing.T, followAdvice func(*testing.T) *remedyRig) {
+		followAdvice(t).requireRoom()
+	})
+}

@@ -101,7 +101,7 @@ func TestAFullBrokerCountsItsLightQueues(t *testing.T) {
 		},
 		"light queues of a group": {
 			prepare: consumeInboxes, size: 10, next: toAll, free: consumeInboxes,
-			want: `messages in 200 light queues, such as topic T's %LMQ%u\d+ for consumer group G: consume them`,
+			want: `messages in 200 light queues, such as topic T's %LMQ%u\d+ for consumer group G: consume or skip them`,
 		},
 		"a consumed parent": {
 			prepare: func(r *unreadRig) { r.consume(pocketmq.ConsumerConfig{Group: "parent"}) },

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
@@ -50,6 +51,7 @@ type holder struct {
 const (
 	deadLetterRemedy = "resend or delete them (Admin.ResendAndDeleteDeadLetters, Admin.DeleteDeadLetters)"
 	poppedRemedy     = "finish their retries, or skip them (Admin.SkipBacklog)"
+	unreadRemedy     = "consume them, or delete the topic (Admin.DeleteTopic)"
 )
 
 func (h holder) String() string {
@@ -179,10 +181,24 @@ func (p *Policy) backlogHolders(readers []reader) (list []holder) {
 			add(r, r.overAge, overAgeBacklog)
 		}
 	}
+	subscribers := p.subscribers()
 	for key, n := range messages {
-		list = append(list, p.backlogHolder(Backlog{key.group, key.topic, n}, bytes[key], key.kind))
+		list = append(list, p.backlogHolder(Backlog{key.group, key.topic, n}, bytes[key], key.kind, subscribers[key.topic]))
 	}
 	return list
+}
+
+// subscribers returns the consumer groups whose subscriptions keep the new messages of each topic.
+func (p *Policy) subscribers() map[string][]string {
+	byTopic := make(map[string][]string)
+	for s := range p.Scopes() {
+		for _, record := range p.Subscriptions(s) {
+			if groups.Keeps(record) {
+				byTopic[record.Topic] = append(byTopic[record.Topic], s.Group)
+			}
+		}
+	}
+	return byTopic
 }
 
 // poppedHolders returns the popped messages that stay although no reader keeps them, by group and topic.
@@ -245,12 +261,12 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 		remedy = cmp.Or(p.maxAgeRemedy(example.queue.Topic), remedy)
 	} else {
 		what += " for consumer group " + example.group
-		remedy = "consume them, end those subscriptions (Admin.DeleteSubscription), or delete those light queues (Admin.DeleteTopic)"
+		remedy = "consume or skip them (Admin.SkipBacklog), or delete those light queues (Admin.DeleteTopic)"
 	}
 	return []holder{{what, remedy, bytes}}
 }
 
-// maxAgeRemedy returns what frees a topic without a subscription that a broadcasting group reads, or "" if none does.
+// maxAgeRemedy returns what frees a topic that only broadcasting groups read, or "" if none does.
 func (p *Policy) maxAgeRemedy(topic string) string {
 	for s := range p.ScopesIn(topic) {
 		if s.Broadcasting && slices.Contains(s.Topics, topic) {
@@ -268,7 +284,9 @@ func (p *Policy) keeps(messages int64) string {
 	return fmt.Sprintf("BrokerConfig.KeepUnconsumed keeps %d", messages)
 }
 
-func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind) holder {
+func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind, subscribers []string) holder {
+	isOther := func(group string) bool { return group != b.Group }
+	outlastsSubscription := !slices.ContainsFunc(subscribers, isOther) && p.keepsUnread(nil, b.Topic)
 	what := fmt.Sprintf("messages of topic %s for consumer group %s", b.Topic, b.Group)
 	remedy := "consume or skip them (Admin.SkipBacklog)"
 	switch {
@@ -278,6 +296,9 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind) holder 
 	case kind == expiredBacklog: // a skip would begin the subscription again
 		what += ", which no longer reads it"
 		remedy = "consume them, or end its subscription (Admin.DeleteSubscription)"
+		if outlastsSubscription {
+			remedy = unreadRemedy
+		}
 	case kind == overAgeBacklog:
 		what = "popped " + what
 		remedy = poppedRemedy
@@ -293,23 +314,27 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind) holder 
 		remedy = "consume them"
 	case b.Group == "":
 		what = fmt.Sprintf("messages of topic %s, which has no subscription", b.Topic)
-		remedy = cmp.Or(p.maxAgeRemedy(b.Topic), "consume them, or delete the topic (Admin.DeleteTopic)")
+		remedy = cmp.Or(p.maxAgeRemedy(b.Topic), unreadRemedy)
 	case b.Topic == message.DLQTopic(b.Group):
 		what = "dead letters of consumer group " + b.Group
 		remedy = deadLetterRemedy
 	case !message.HoldsCopies(b.Topic) && p.Scope(b.Group).Broadcasting:
 		what += ", which broadcasts"
-		remedy = p.broadcastRemedy(b)
+		remedy = p.broadcastRemedy(b, outlastsSubscription)
 	}
 	return holder{p.keeps(b.Messages) + " " + what, remedy, bytes}
 }
 
 // broadcastRemedy returns what frees the backlog of a broadcasting group. Its members never commit for a subscription.
-func (p *Policy) broadcastRemedy(b Backlog) string {
+func (p *Policy) broadcastRemedy(b Backlog, outlastsSubscription bool) string {
 	if p.Subscriptions(p.Scope(b.Group)).Of(b.Topic).State == "" {
 		return "let its members consume, or stop them"
 	}
-	return "end its subscription (Admin.DeleteSubscription) and do not declare it"
+	const endsSubscription = "end its subscription (Admin.DeleteSubscription) and do not declare it"
+	if outlastsSubscription {
+		return cmp.Or(p.maxAgeRemedy(b.Topic), endsSubscription)
+	}
+	return endsSubscription
 }
 
 // pendingHolders returns the scheduled messages, waiting retries and open transactions, by topic.
@@ -373,9 +398,9 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 
 // settingsHolders returns the topics, groups and subscriptions, if they take notable space.
 func (p *Policy) settingsHolders() []holder {
-	topics, groups := p.Meta.Topics.All(), p.Groups()
-	exists := make(map[string]bool, len(groups))
-	for _, group := range groups {
+	topics, groupNames := p.Meta.Topics.All(), p.Groups()
+	exists := make(map[string]bool, len(groupNames))
+	for _, group := range groupNames {
 		exists[group] = true
 	}
 	var bytes int64
@@ -389,7 +414,7 @@ func (p *Policy) settingsHolders() []holder {
 	}
 	var subscriptions, most int
 	var largest string
-	for _, group := range groups {
+	for _, group := range groupNames {
 		bytes += metadata.GroupBytes(group)
 		n := 0
 		for _, r := range p.Records(group) {
@@ -406,8 +431,8 @@ func (p *Policy) settingsHolders() []holder {
 	if bytes < minSettingsBytes {
 		return nil
 	}
-	what := fmt.Sprintf("the broker holds the settings of %d topics, %d consumer groups and %d subscriptions", len(topics), len(groups), subscriptions)
-	hasMostEntries := 2*most > subscriptions && most > len(groups)
+	what := fmt.Sprintf("the broker holds the settings of %d topics, %d consumer groups and %d subscriptions", len(topics), len(groupNames), subscriptions)
+	hasMostEntries := 2*most > subscriptions && most > len(groupNames)
 	if hasMostEntries {
 		what += ", most of them of consumer group " + largest
 	}
