@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -243,5 +244,34 @@ func TestAFullBrokerDoesNotAdviseEndingTheLastSubscription(t *testing.T) {
 		},
 	}, func(t *testing.T, followAdvice func(*testing.T) *remedyRig) {
 		followAdvice(t).requireRoom()
+	})
+}
+
+// No single topic takes as much as the settings, or as the backlog of the other group.
+func TestAFullBrokerAddsUpABacklogInManyTopics(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		topics := make([]string, 100)
+		for i := range topics {
+			topics[i] = fmt.Sprint("t", i)
+		}
+		r := newRemedyRig(t, map[string][]string{"G": topics, "H": {"T"}}, func(cfg *pocketmq.ClusterConfig) {
+			for _, topic := range topics {
+				cfg.Topics[topic] = 1
+			}
+		})
+		for _, topic := range topics {
+			require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: topic, Body: make([]byte, 20<<10)})))
+		}
+		require.Regexp(t, `topic t\d+ for consumer group G: consume or skip .* 20 KiB .*, and 19\d\d KiB in 99 other topics in the same way`, r.fill())
+	})
+}
+
+func TestAFullBrokerReportsThatOtherGroupsKeepTheSameTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}, "H": {"T"}})
+		require.Regexp(t, `for consumer group G: .*; 2 consumer groups have a backlog in that topic`, r.fill())
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
+		time.Sleep(time.Minute)
+		require.NotContains(t, r.fill().Error(), "consumer groups have")
 	})
 }

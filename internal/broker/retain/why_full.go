@@ -42,25 +42,11 @@ type reason struct {
 	until time.Time
 }
 
-// holder is something that takes space, and what frees it.
-type holder struct {
-	what, remedy string
-	bytes        int64 // an estimate of its part of the limit: what is written, and what is reserved
-}
-
 const (
 	deadLetterRemedy = "resend or delete them (Admin.ResendAndDeleteDeadLetters, Admin.DeleteDeadLetters)"
 	poppedRemedy     = "finish their retries, or skip them (Admin.SkipBacklog)"
 	unreadRemedy     = "consume them, or delete the topic (Admin.DeleteTopic)"
 )
-
-func (h holder) String() string {
-	return fmt.Sprintf("; %s: %s to free at most about %d KiB of used and reserved space", h.what, h.remedy, max(h.bytes>>10, 1))
-}
-
-func compareHolders(a, b holder) int {
-	return cmp.Or(cmp.Compare(a.bytes, b.bytes), cmp.Compare(b.what, a.what))
-}
 
 // WhyFull is the storage's hook of that name. It names the largest holder of space, or returns "".
 // Each refused send calls it, so its result lasts a second.
@@ -75,12 +61,12 @@ func (p *Policy) WhyFull() string {
 	p.Full()
 	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
 	readers := p.keepingReaders()
-	all := slices.Concat(p.backlogHolders(readers), p.poppedHolders(readers), p.lightHolders(readers),
-		p.pendingHolders(), p.queueHolders(readers), p.settingsHolders())
+	all := addUp(slices.Concat(p.backlogHolders(readers), p.poppedHolders(readers), p.lightHolders(readers),
+		p.pendingHolders(), p.queueHolders(readers), p.settingsHolders()))
 	if len(all) > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		text, lasts = h.String(), time.Second
-		first := p.holdersBeforeOutcomes(all, readers)
+		first := p.holdersBeforeOutcomes(all)
 		if len(first) > 0 && !slices.Contains(first, h) {
 			const waiting = "; consumers wait for space for their retries and dead letters, so repeat the first remedy until they continue"
 			text = waiting + slices.MaxFunc(first, compareHolders).String() + text
@@ -95,7 +81,7 @@ func (p *Policy) WhyFull() string {
 
 // holdersBeforeOutcomes returns what an operator can free while outcomes wait for space: the dead
 // letters, or else the backlogs of stopped groups. A running group cannot free its own then.
-func (p *Policy) holdersBeforeOutcomes(all []holder, readers []reader) []holder {
+func (p *Policy) holdersBeforeOutcomes(all []holder) []holder {
 	if !p.replacements.outcomesWait() {
 		return nil
 	}
@@ -107,7 +93,7 @@ func (p *Policy) holdersBeforeOutcomes(all []holder, readers []reader) []holder 
 	for s := range p.Scopes() {
 		isStopped[s.Group] = !s.Connected
 	}
-	return p.backlogHolders(slices.DeleteFunc(slices.Clone(readers), func(r reader) bool { return !isStopped[r.group] }))
+	return slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return !isStopped[h.group] })
 }
 
 // refusesSends reports whether a send has lately been refused for space.
@@ -122,7 +108,7 @@ func (p *Policy) isMostlyGarbage(all []holder) bool {
 	const minLogBytes = 1 << 20
 	var held int64
 	for _, h := range all {
-		held += h.bytes
+		held += h.total()
 	}
 	st := p.Storage.Store()
 	at := st.Positions()
@@ -182,8 +168,19 @@ func (p *Policy) backlogHolders(readers []reader) (list []holder) {
 		}
 	}
 	subscribers := p.subscribers()
+	behind := make(map[string]int) // consumer groups, by topic
+	for key := range messages {
+		if key.group != "" && key.kind == plainBacklog {
+			behind[key.topic]++
+		}
+	}
 	for key, n := range messages {
-		list = append(list, p.backlogHolder(Backlog{key.group, key.topic, n}, bytes[key], key.kind, subscribers[key.topic]))
+		h := p.backlogHolder(Backlog{key.group, key.topic, n}, bytes[key], key.kind, subscribers[key.topic])
+		if h.remedy != deadLetterRemedy { // those of all groups add up
+			h.group = key.group
+			h.groups = behind[key.topic]
+		}
+		list = append(list, h)
 	}
 	return list
 }
@@ -216,7 +213,7 @@ func (p *Policy) poppedHolders(readers []reader) (list []holder) {
 	}
 	for key, n := range messages {
 		what := fmt.Sprintf("the broker holds %d popped messages of topic %s for consumer group %s", n, key.Topic, key.Group)
-		list = append(list, holder{what, poppedRemedy, bytes[key]})
+		list = append(list, holder{what: what, remedy: poppedRemedy, bytes: bytes[key], group: key.Group})
 	}
 	return list
 }
@@ -263,7 +260,7 @@ func (p *Policy) lightHolders(readers []reader) []holder {
 		what += " for consumer group " + example.group
 		remedy = "consume or skip them (Admin.SkipBacklog), or delete those light queues (Admin.DeleteTopic)"
 	}
-	return []holder{{what, remedy, bytes}}
+	return []holder{{what: what, remedy: remedy, bytes: bytes}}
 }
 
 // maxAgeRemedy returns what frees a topic that only broadcasting groups read, or "" if none does.
@@ -322,7 +319,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind, subscri
 		what += ", which broadcasts"
 		remedy = p.broadcastRemedy(b, outlastsSubscription)
 	}
-	return holder{p.keeps(b.Messages) + " " + what, remedy, bytes}
+	return holder{what: p.keeps(b.Messages) + " " + what, remedy: remedy, bytes: bytes}
 }
 
 // broadcastRemedy returns what frees the backlog of a broadcasting group. Its members never commit for a subscription.
@@ -349,7 +346,7 @@ func (p *Policy) pendingHolders() (list []holder) {
 			what = "open transactions of topic " + sum.Topic
 			remedy = "have their producers decide them (see Admin.OpenTransactions), or delete the topic (Admin.DeleteTopic)"
 		}
-		list = append(list, holder{fmt.Sprintf("the broker holds about %d %s", sum.Messages, what), remedy, sum.Bytes})
+		list = append(list, holder{what: fmt.Sprintf("the broker holds about %d %s", sum.Messages, what), remedy: remedy, bytes: sum.Bytes})
 	}
 	return list
 }
@@ -370,7 +367,7 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 		light -= n
 		if n > 0 {
 			what := fmt.Sprintf("the broker holds the offsets of %d lite topics of topic %s", n, parent)
-			list = append(list, holder{what, "let idle ones expire sooner (TopicConfig.LiteExpiration)", n * NameBytes})
+			list = append(list, holder{what: what, remedy: "let idle ones expire sooner (TopicConfig.LiteExpiration)", bytes: n * NameBytes})
 		}
 	}
 	if light > 0 {
@@ -381,7 +378,7 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 				break
 			}
 		}
-		list = append(list, holder{what, "delete those that are no longer used (Admin.DeleteTopic)", light * NameBytes})
+		list = append(list, holder{what: what, remedy: "delete those that are no longer used (Admin.DeleteTopic)", bytes: light * NameBytes})
 	}
 	if compacted := st.CompactedQueues(); len(compacted) > 0 {
 		length := func(q store.QueueID) int64 { return st.MaxOffset(q.Topic, q.ID) - st.MinOffset(q.Topic, q.ID) }
@@ -390,7 +387,7 @@ func (p *Policy) queueHolders(readers []reader) (list []holder) {
 		if bytes := st.CompactedBytes() + recent - p.heldBytes(compacted); bytes > 0 {
 			what := fmt.Sprintf("compacted topics such as %s keep their latest values, and deleted keys for BrokerConfig.TombstoneRetention", longest.Topic)
 			const remedy = "delete keys (Table.Delete) and wait for that time, or delete the topic (Admin.DeleteTopic)"
-			list = append(list, holder{what, remedy, bytes})
+			list = append(list, holder{what: what, remedy: remedy, bytes: bytes})
 		}
 	}
 	return list
@@ -440,7 +437,8 @@ func (p *Policy) settingsHolders() []holder {
 		what += fmt.Sprintf("; %d of the topics are for the dead letters of deleted groups, such as %s",
 			len(ofDeletedGroups), slices.Min(ofDeletedGroups))
 	}
-	return []holder{{what, "delete those that are no longer used (Admin.DeleteSubscription, Admin.DeleteGroup, Admin.DeleteTopic)", bytes}}
+	const remedy = "delete those that are no longer used (Admin.DeleteSubscription, Admin.DeleteGroup, Admin.DeleteTopic)"
+	return []holder{{what: what, remedy: remedy, bytes: bytes}}
 }
 
 // heldBytes estimates what subscriptions keep of some queues. Deleting keys would not free that.
