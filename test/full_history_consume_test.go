@@ -137,6 +137,31 @@ func (h *fullHistory) visitGroups() {
 	}
 }
 
+// joinLate adds a group whose handler fails like the others. It keeps messages that they have
+// finished or replaced. The model owes it only the later sends. A full broker may refuse it.
+func (h *fullHistory) joinLate(failure handlerFailure) {
+	if lacksDisk := h.taken.Load() > 0; lacksDisk { // the group could not be saved
+		return
+	}
+	g := newFullGroup(fmt.Sprint("late", len(h.groups)), pick(h.rng, topicReaders))
+	g.failure = failure
+	cfg := h.consumerConfig(g)
+	cfg.From = pocketmq.FromFirstOffset
+	h.mu.Lock()
+	h.groups = append(h.groups, g)
+	h.mu.Unlock()
+	var err error
+	g.consumer, err = h.c.StartConsumer(h.t.Context(), cfg)
+	h.rec.Op("group %s joins as %s: %v", g.name, g.kind, err)
+	if err == nil {
+		return
+	}
+	require.ErrorIs(h.t, err, pocketmq.ErrDiskFull)
+	h.mu.Lock()
+	h.groups = h.groups[:len(h.groups)-1]
+	h.mu.Unlock()
+}
+
 // retiredGroup begins the names of the groups that have no model.
 const retiredGroup = "retired"
 

@@ -331,6 +331,9 @@ func (h *fullHistory) outage() {
 	if h.rng.IntN(2) == 0 {
 		h.sendUntilRefused()
 	}
+	if h.rng.IntN(4) == 0 {
+		h.joinLate(failure)
+	}
 	if h.mix.has(killBroker) && h.rng.IntN(2) == 0 {
 		h.killRepeatedly()
 	}
