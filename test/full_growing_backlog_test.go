@@ -46,8 +46,7 @@ func TestTheCleanerSparesABacklogThatGrowsDuringAStep(t *testing.T) {
 	})
 }
 
-// Without a binding, only the parent keeps a group's backlog. The slow disk lets a binding fall
-// between the cleaner's decision and its removal of that backlog from the lite topics.
+// The slow disk lets a binding fall between the cleaner's decision and its removal from the lite topics.
 func TestABindingDuringAStepIsRefusedOrKeepsTheBacklog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

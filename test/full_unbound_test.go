@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -212,7 +213,7 @@ func TestABindingToAnotherParentDoesNotHideABacklogThatTheLiteTopicsLack(t *test
 		time.Sleep(time.Second)
 		require.NoError(t, co.Close())
 		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: "a", Body: []byte("waits")})))
-		r.passOtherTopic(32 << 10)
+		expireLiteTopics(t, r.c)
 		r.rebind("V")
 		update := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "T", Wildcard: true}}
 		require.ErrorContains(t, r.c.Admin().UpdateGroup(t.Context(), "G", update), "that the lite topics no longer hold")
@@ -266,5 +267,38 @@ func TestExpiredLiteTopicsLeaveNoBacklogAfterTheirGroupLeaves(t *testing.T) {
 		require.NoError(t, r.c.PowerOff("broker-a", 0))
 		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
 		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 1}}, r.c.Master("broker-a").Status().Kept)
+	})
+}
+
+// The cleaner moves the backlog of an ordinary group before the topic has a lite group.
+func TestALateLiteGroupGetsTheBacklogOfAnOrdinaryGroup(t *testing.T) {
+	eachInBubble(t, map[string]func(*remedyRig){
+		"undeclared": func(*remedyRig) {},
+		"declared":   func(r *remedyRig) { require.NoError(r.t, r.c.Admin().CreateSubscription(r.t.Context(), "G", "T")) },
+		"in place of the ordinary group": func(r *remedyRig) {
+			require.NoError(r.t, r.c.Admin().DeleteGroup(r.t.Context(), "ordinary"))
+		},
+	}, func(t *testing.T, prepare func(*remedyRig)) {
+		r := newRemedyRig(t, nil)
+		var want []string
+		send := func(body string) {
+			m := &pocketmq.Message{Topic: "T", LiteTopic: fmt.Sprint("n", len(want)%7), Body: []byte(body)}
+			require.NoError(t, second(r.p.Send(t.Context(), m)))
+		}
+		co := r.start(pocketmq.ConsumerConfig{Group: "ordinary"})
+		send("finished")
+		time.Sleep(time.Minute)
+		require.NoError(t, co.Close())
+		for i := range 20 {
+			want = append(want, fmt.Sprint("waits ", i))
+			send(want[i])
+		}
+		r.passOtherTopic(32 << 10)
+
+		prepare(r)
+		var got inbox
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", LiteTopics: true, Subscriptions: all("T"), Handler: got.handler("c")})
+		time.Sleep(time.Minute)
+		require.ElementsMatch(t, want, got.bodies())
 	})
 }

@@ -60,6 +60,12 @@ func TestABindingKeepsTheBacklogOfAnOrdinaryGroup(t *testing.T) {
 	})
 }
 
+// expireLiteTopics deletes the names of T that only ordinary groups need.
+func expireLiteTopics(t *testing.T, c *pocketmq.Cluster) {
+	require.NoError(t, c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{LiteExpiration: 15 * time.Minute}))
+	time.Sleep(20 * time.Minute)
+}
+
 func TestABindingIsRefusedWhileOnlyTheParentHasTheBacklog(t *testing.T) {
 	remedies := map[string]func(*limitRig){
 		"consume": func(r *limitRig) {
@@ -71,8 +77,9 @@ func TestABindingIsRefusedWhileOnlyTheParentHasTheBacklog(t *testing.T) {
 	}
 	eachInBubble(t, remedies, func(t *testing.T, remedy func(*limitRig)) {
 		r := newOrdinaryGroupRig(t)
-		r.passTraffic()
+		expireLiteTopics(t, r.c)
 		require.ErrorContains(t, r.bind(), "Admin.SkipBacklog")
+		r.passTraffic()
 		crashAndRestart(t, r.c)
 		require.ErrorContains(t, r.bind(), "Admin.SkipBacklog")
 
@@ -83,12 +90,14 @@ func TestABindingIsRefusedWhileOnlyTheParentHasTheBacklog(t *testing.T) {
 	})
 }
 
-func TestABindingIsRefusedIfTheLiteTopicsOfTheBacklogHaveExpired(t *testing.T) {
+func TestAnOrdinaryGroupIsBoundWithTheBacklogThatTheCleanerHasMoved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newOrdinaryGroupRig(t)
-		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{LiteExpiration: 15 * time.Minute}))
-		time.Sleep(20 * time.Minute)
-		assert.ErrorContains(t, r.bind(), "Admin.SkipBacklog")
+		r.passTraffic()
+		crashAndRestart(t, r.c)
+		r.passTraffic()
+		require.NoError(t, r.bind())
+		r.requireLiteConsumption()
 	})
 }
 

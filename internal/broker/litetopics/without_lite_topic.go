@@ -67,8 +67,8 @@ func (s *Service) beginBinding(ctx context.Context, group, parent string) (done 
 	return done, nil
 }
 
-// keepLiteBacklog pauses removals for the binding of a group that reads the parent's own queues. No rule keeps its backlog in the
-// lite topics until then, so a running removal could overtake checkBinding. Unless it fails, the caller calls resume after the binding.
+// keepLiteBacklog pauses removals for the binding of a group that reads the parent's own queues. Its lite topics may expire until
+// then, so a running removal could overtake checkBinding. Unless it fails, the caller calls resume after the binding.
 func (s *Service) keepLiteBacklog(ctx context.Context, group, parent string) (resume func(), _ error) {
 	readsParent := parent != "" && !s.IsBound(group, parent) && s.Meta.HasOffsets(group, parent)
 	if !readsParent || !s.Meta.KeepsUnconsumed() {
@@ -125,7 +125,7 @@ func (s *Service) checkBinding(ctx context.Context, group, parent string) (err e
 }
 
 // checkBacklog refuses a group that keeps a message that its lite topic no longer holds. The lite topics
-// keep nothing for a group that has no binding and reads the parent's own queues. It may have got another binding since.
+// expire despite a group that has no binding and reads the parent's own queues. It may have got another binding since.
 func (s *Service) checkBacklog(group, parent string) error {
 	isMissed := func(v message.View) bool { return s.MissesInLiteTopic(group, v) }
 	if s.Meta.KeepsUnconsumed() && s.Meta.HasOffsets(group, parent) && s.hasStored(group, parent, isMissed) {

@@ -9,8 +9,9 @@ import (
 )
 
 // A subscription to a parent covers all of its lite topics, because a client may subscribe to any
-// name later. The exception is a group without any binding that reads the parent's own queues. A bound
-// group that reads only those keeps in the lite topics what it has not finished there, so it can return.
+// name later. The exception is a group without any binding that reads the parent's own queues; see
+// ordinaryBacklogs. A bound group that reads only those keeps in the lite topics what it has not finished
+// there, so it can return.
 
 // deletedForExpiry is the reason in the report of an expired lite topic.
 const deletedForExpiry store.DeletionReason = "expiry"

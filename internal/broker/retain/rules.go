@@ -94,6 +94,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	popped := p.poppedInUse()
 	keepsLater := make(map[pop.Key]bool) // a reader of the group keeps the messages after the popped ones
+	ordinary := make(ordinaryBacklogs)
 	if p.Meta.KeepsUnconsumed() {
 		for r := range p.readers() {
 			k := pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}
@@ -109,6 +110,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 				hold(r.finisher(), r.queue, r.next, r.within)
 			}
 			p.countFirstOffset(rules, r)
+			if len(liteQueues[r.queue.Topic]) > 0 {
+				p.noteOrdinaryBacklog(ordinary, r)
+			}
 		}
 		p.countSubscribers(rules)
 	}
@@ -127,6 +131,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	for q, rule := range p.parentHolds(rules, liteQueues) {
 		add(q, rule)
+	}
+	for r := range p.inLiteTopics(ordinary, liteQueues) { // last, because their parents hold these already
+		hold(r.group, r.queue, r.next, r.within)
 	}
 	return rules
 }
