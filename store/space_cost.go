@@ -69,7 +69,7 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 			k.bytes += indexedBytes
 		}
 		k.keys += int64(max(r.keys-2, 0)) * storedKeyBytes
-		k.keyDensity = max(k.keyDensity, float64(r.keys)*keyBytes/float64(size))
+		k.keyDensity = max(k.keyDensity, keyDensityOf(r.keys, size))
 		record := message.View(b.buf[r.at : r.at+r.size])
 		if r.light > 0 {
 			k.fanOut = max(k.fanOut, c.fanOutOf(record))
@@ -167,10 +167,15 @@ func (c *Config) waitingCost(record message.View) int64 {
 }
 
 // furtherKeyBytes returns the index entries of a message beyond those in indexedBytes.
-func furtherKeyBytes(record message.View) int64 {
+func furtherKeyBytes(record message.View) int64 { return int64(keyCount(record)-2) * storedKeyBytes }
+
+// keyCount returns the index entries of a message. It counts at least two, as indexedBytes does.
+func keyCount(record message.View) int {
 	keys, _ := message.PropertyBytes(record.Properties(), message.PropKeys)
-	return int64(bytes.Count(keys, []byte{' '})) * storedKeyBytes
+	return 2 + bytes.Count(keys, []byte{' '})
 }
+
+func keyDensityOf(keys int, size int64) float64 { return float64(keys) * keyBytes / float64(size) }
 
 // lightQueuesOf returns the light queues that a message has entered or will enter, separated by commas.
 func lightQueuesOf(record message.View) []byte {

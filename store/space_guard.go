@@ -133,7 +133,7 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	if g.unfreed.isPaused(time.Now()) && !dirWantsSpace { // copies would only take more of the disk
 		reach = 0
 	}
-	s.peakKeyDensity = d.keyDensity
+	s.peakKeyDensity = max(s.peakKeyDensity, d.keyDensity)
 	ld := s.load(g.cfg, reach)
 	hidden := s.hiddenDebt(max(g.log.Search(s.files, d.stepEnd), 0), d.borrowed)
 	ld.debt += hidden

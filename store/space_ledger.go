@@ -358,7 +358,7 @@ func (l *ledger) beginStep(s *survey, n int) (files int, sum fileLoad) {
 	for _, lim := range state.limits { // appends may have used what the plan has found spare
 		budget = min(budget, max(lim.free-unseen, lim.shares(state.load).cleaning)-lim.unit()/2)
 	}
-	s.peakKeyDensity = l.mu.keyDensity
+	s.peakKeyDensity = max(s.peakKeyDensity, l.mu.keyDensity)
 	files, sum = s.step(n, budget)
 	step := &l.mu.step
 	step.end = s.files[files].Base

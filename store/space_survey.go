@@ -33,6 +33,7 @@ type surveyor struct {
 type waitingRecord struct {
 	size, later int64
 	fanOut      int64
+	keyDensity  float64 // see cost
 	isOutcome   bool
 	liteTopic   string      // the queue of the one that it will enter, or ""
 	resume      *resumeCost // of the retry of a discarded transaction
@@ -184,6 +185,7 @@ func (c *counting) addPins(pins []pin) {
 		c.owed += w.later
 		c.largest = max(c.largest, w.size)
 		c.fanOut = max(c.fanOut, w.fanOut)
+		c.peakKeyDensity = max(c.peakKeyDensity, w.keyDensity)
 		if w.isOutcome {
 			c.outcomes += copies.total()
 			c.postponed += w.later
@@ -204,12 +206,13 @@ func (c *counting) readWaiting(position int64) waitingRecord {
 		return waitingRecord{}
 	}
 	return waitingRecord{
-		size:      int64(len(record)),
-		later:     c.cfg.waitingCost(record),
-		fanOut:    c.cfg.fanOutOf(record),
-		isOutcome: isOutcomeTopic(destinationOf(record)),
-		liteTopic: liteQueueOf(record),
-		resume:    c.cfg.resumeCostOf(record),
+		size:       int64(len(record)),
+		later:      c.cfg.waitingCost(record),
+		fanOut:     c.cfg.fanOutOf(record),
+		keyDensity: keyDensityOf(keyCount(record), int64(len(record))),
+		isOutcome:  isOutcomeTopic(destinationOf(record)),
+		liteTopic:  liteQueueOf(record),
+		resume:     c.cfg.resumeCostOf(record),
 	}
 }
 
@@ -242,7 +245,7 @@ type survey struct {
 	fanOut      int64      // about the largest of a live record; see cost
 	keyDensity  float64    // bytes of key index per byte of log
 	indexBytes  int64      // of the key index
-	// peakKeyDensity is the largest cost.keyDensity of this run. The ledger supplies it.
+	// peakKeyDensity is the largest cost.keyDensity of a waiting record. The ledger adds those of this run.
 	peakKeyDensity float64
 
 	compacted  bool // it has counted compacted queues for space

@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 	"time"
 
@@ -35,5 +36,30 @@ func TestAnUnfinishedReplacementTakesNoRoomAfterARestart(t *testing.T) {
 		assert.NoFileExists(t, path)
 		time.Sleep(store.DefaultCleanInterval) // far from the limit, the next measurement is the periodic one
 		assert.InDelta(t, before, c.Master("broker-a").Metrics().Store.RoomBytes, size/8)
+	})
+}
+
+// A step of the cleaner indexes the keys of its copies. Waiting messages are not indexed, so the log's average has too few.
+func TestARestartKeepsTheRoomForTheKeysOfWaitingMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil, func(cfg *pocketmq.ClusterConfig) { cfg.MaxBytes = 2 * smallLimit })
+		keys := make([]string, manyKeys)
+		for i := range keys {
+			keys[i] = strconv.FormatInt(int64(i), 36)
+		}
+		for i := range 280 {
+			m := &pocketmq.Message{Topic: "T", Keys: keys, Body: []byte("x"), Delay: time.Duration(i%2) * time.Hour}
+			require.NoError(t, second(r.p.Send(t.Context(), m)))
+			time.Sleep(100 * time.Millisecond)
+		}
+		room := func() int64 {
+			time.Sleep(time.Minute)
+			return r.c.Master("broker-a").Metrics().Store.RoomBytes
+		}
+		before := room()
+		require.Positive(t, before)
+
+		crashAndRestart(t, r.c)
+		assert.InDelta(t, before, room(), 100<<10)
 	})
 }
