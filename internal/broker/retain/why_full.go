@@ -301,7 +301,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind, subscri
 		remedy = poppedRemedy
 	case p.Meta.Mark.Any() && p.Meta.MaxAge(b.Topic) > 0 && !message.HoldsCopies(b.Topic):
 		what = fmt.Sprintf("messages of topic %s for its maximum age", b.Topic)
-		remedy = "wait, or lower that age"
+		remedy = "wait, or lower that age (TopicUpdate.MaxAge)"
 		if ahead := time.Until(p.Storage.Store().LastStoreTime()); ahead > time.Minute {
 			what += fmt.Sprintf(", and none expires for %v, because the clock was set back", ahead.Round(time.Minute))
 			remedy = "add space until then, or delete the topic (Admin.DeleteTopic) and create it again with that age"
