@@ -146,6 +146,7 @@ func (p *Producer) joinShared(ctx context.Context, to destination, q *protocol.S
 // runShared sends r, with ShareAndWait when the request before it has ended or is slow.
 func (p *Producer) runShared(to destination, r, before *sharedRequest) {
 	defer p.sends.Leave()
+	growStack()
 	if before != nil && p.cfg.Sharing == ShareAndWait {
 		timer := time.NewTimer(maxShareWait)
 		select {
