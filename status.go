@@ -49,7 +49,8 @@ type BrokerStatus struct {
 	Epoch    int64 // its own as master, or its master's; 0 = never replicated. See Broker.Epoch
 	Writable bool
 	// Reason says why the broker is not writable, and is "" when it is. For a full broker it is the text
-	// of ErrDiskFull. StoreMetrics has the directory's size, its limit and the room for sends.
+	// of ErrDiskFull, whose counts can be a second old or more. StoreMetrics has the directory's size,
+	// its limit and the room for sends.
 	Reason string
 	// Positions number commit log records from 1 (0 = none): the oldest retained, and the
 	// last written, synced and dispatched to its queue.

@@ -122,7 +122,7 @@ func TestAFullBrokerCountsItsLightQueues(t *testing.T) {
 			next: func(i int) pocketmq.Message { return pocketmq.Message{LiteTopic: fmt.Sprint("n", i)} },
 		},
 		"scheduled lite messages": {
-			rivalKiB: rival, size: unreadBody, want: `scheduled messages of topic T: wait`,
+			rivalKiB: rival, size: unreadBody, want: `scheduled messages of topic T: wait.*Producer.Recall`,
 			next: func(int) pocketmq.Message { return pocketmq.Message{LiteTopic: "n", Delay: time.Hour} },
 		},
 	} {

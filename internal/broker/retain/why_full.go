@@ -338,7 +338,7 @@ func (p *Policy) broadcastRemedy(b Backlog, outlastsSubscription bool) string {
 func (p *Policy) pendingHolders() (list []holder) {
 	for _, sum := range p.Pending() {
 		what := "scheduled messages of topic " + sum.Topic
-		remedy := "wait for their delivery, or delete the topic (Admin.DeleteTopic)"
+		remedy := "wait for their delivery, recall timers (Producer.Recall), or delete the topic (Admin.DeleteTopic)"
 		if group, retries := strings.CutPrefix(sum.Topic, message.RetryPrefix); retries {
 			what = "waiting retries of consumer group " + group
 			remedy = "wait for their delivery, or delete the group (Admin.DeleteGroup)"

@@ -28,6 +28,7 @@ func ReplaceGoNames(text string) string {
 		{"Admin.DeleteDeadLetters", "pocketmq group delete-dead-letters"},
 		{"Admin.SkipBacklog", "pocketmq group reset --to last"},
 		{"Admin.OpenTransactions", "pocketmq query transactions"},
+		{" (Producer.Recall)", ""}, // it has no command
 		{"TopicConfig.LiteExpiration", "pocketmq topic update --lite-expiration"},
 		{"Admin.Lag", "pocketmq group lag"},
 		{"Admin.MessageByUniqueKey", "pocketmq query id"},
