@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -203,6 +205,29 @@ func TestAFullBrokerNamesItsSubscriptionsAndFreesDeletedOnes(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		assert.NoError(t, send(1))
+	})
+}
+
+// The manual advises both deletions, and an application may make them for any number of names.
+func TestADeletedLightQueueAndItsSubscriptionLeaveNoOffsetEntry(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUnreadRig(t)
+		admin, names := r.c.Admin(), inboxNames(0, 2)
+		filters := map[string]pocketmq.Filter{names[0]: {}, names[1]: {}}
+		require.NoError(t, r.consume(pocketmq.ConsumerConfig{Group: "G", LightParent: "T", Subscriptions: filters}).Close())
+		r.send(1, pocketmq.Message{LightQueues: names})
+
+		require.NoError(t, admin.DeleteTopic(t.Context(), names[0]))
+		require.NoError(t, admin.DeleteSubscription(t.Context(), "G", names[0]))
+		require.NoError(t, admin.DeleteSubscription(t.Context(), "G", names[1]))
+		require.NoError(t, admin.DeleteTopic(t.Context(), names[1]))
+		time.Sleep(time.Minute)
+
+		dir := r.c.Master("broker-a").Dir()
+		require.NoError(t, r.c.Close())
+		saved, err := os.ReadFile(filepath.Join(dir, "config", "consumerOffset.json"))
+		require.NoError(t, err)
+		assert.NotContains(t, string(saved), "%LMQ%")
 	})
 }
 

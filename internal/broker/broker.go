@@ -365,4 +365,5 @@ func (b *Broker) expireClients(ctx context.Context, now time.Time) {
 		topics := b.members.MemberTopics(group)
 		return len(topics) > 0 && !slices.Contains(topics, topic)
 	})
+	b.meta.Offsets.FoldMoves()
 }

@@ -80,6 +80,8 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 			func() { master.Set(group, topic, 0, offset) },
 			func() { master.Restart(group, topic, 0) },
 			func() { master.Decide(group, topic, 0) },
+			func() { master.Decide(group, "%LMQ%"+topic, 0) },
+			func() { either.FoldMoves() },
 			func() { either.DeleteTopic(topic) },
 			func() { either.DeleteGroup(group) },
 			func() { slave.Lead(0); slave.Follow() },

@@ -4,6 +4,8 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
+
+	"github.com/pocketmq/pocketmq/message"
 )
 
 const (
@@ -87,6 +89,31 @@ func (t *Table) GroupDeletedSince(group string, move int64) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.moves.last[slotOf(allOf(group, ""))] > move
+}
+
+// FoldMoves frees at a master the moves of light queues in which their group has no offset. Such a move
+// can follow the deletion of its queue, so nothing else would remove it.
+func (t *Table) FoldMoves() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.following {
+		return
+	}
+	for at := range t.moves.last {
+		_, waits := t.resets[at]
+		if message.IsLightQueue(at.topic) && t.cells[at] == nil && !waits {
+			t.foldLocked(at)
+		}
+	}
+}
+
+// foldLocked removes the entries of a queue. Its last move then counts as one of its topic's slot.
+func (t *Table) foldLocked(at groupQueue) {
+	topic := allOf("", at.topic)
+	putMove(t.moves.last, topic, t.moves.last[at])
+	delete(t.moves.last, at)
+	t.removeLocked(at)
+	t.changedLocked(slotOf(topic))
 }
 
 // movedLocked records a local move.

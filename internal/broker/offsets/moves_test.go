@@ -54,6 +54,20 @@ func TestDeletionsShareAFixedNumberOfEntries(t *testing.T) {
 	assert.False(t, table.moves.since(groupQueue{"g", "1999", 0}, table.moves.count-1))
 }
 
+func TestTheMoveOfALightQueueWithoutAnOffsetJoinsItsSlot(t *testing.T) {
+	table := open(t, statefile.Options{})
+	deleted, consumed := groupQueue{"g", "%LMQ%deleted", 0}, groupQueue{"g", "%LMQ%consumed", 0}
+	table.Set(consumed.group, consumed.topic, 0, 1)
+	table.Decide(deleted.group, deleted.topic, 0)
+
+	table.FoldMoves()
+	assert.NotContains(t, table.moves.last, deleted)
+	assert.NotContains(t, table.index, allOf("", deleted.topic))
+	assert.Contains(t, table.moves.last, consumed)
+	assert.True(t, table.moves.since(deleted, 1), "a slave's earlier commit stays stale")
+	assert.False(t, table.moves.since(deleted, 2))
+}
+
 func TestMovesAndOwnOffsetsSurviveInTheFile(t *testing.T) {
 	o := statefile.Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
 	table := open(t, o)

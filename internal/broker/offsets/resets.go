@@ -131,11 +131,7 @@ func (t *Table) ExpireRestarts(obsolete func(group, topic string, committed bool
 			delete(t.restarted, at) // the group consumes a new queue
 		case t.following || committed != (cell != nil):
 		case gone || !waits && !committed:
-			topic := allOf("", at.topic)
-			putMove(t.moves.last, topic, t.moves.last[at])
-			delete(t.moves.last, at)
-			t.removeLocked(at)
-			t.changedLocked(slotOf(topic))
+			t.foldLocked(at)
 		}
 		t.mu.Unlock()
 	}
