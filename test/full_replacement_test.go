@@ -33,6 +33,9 @@ func newReplacementRig(t *testing.T, request protocol.ConsumerSendMsgBackRequest
 	}
 	r := &replacementRig{t: t, c: run(t, cfg), request: request}
 	p := producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
+	// Under this limit, the first blocks of the offsets' files would cause a deficit if they followed the sends.
+	r.commit(0)
+	time.Sleep(time.Minute)
 	light := cfg.Subscriptions["G"][1:]
 	r.untilRefused(func() error {
 		return second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 8<<10), LightQueues: light}))
@@ -147,6 +150,29 @@ func TestAReplacementKeepsTheCommitBeforeIt(t *testing.T) {
 		got, err := protocol.Call(t.Context(), masterConn(t, r.c), &protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T"})
 		require.NoError(t, err)
 		assert.EqualValues(t, 1, got.Offset)
+	})
+}
+
+// Each replacement is larger than its message, so some of them cause a deficit.
+func TestAFirstOutcomeWaitsInADeficitUntilTheRetriesAreFinished(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newReplacementRig(t, sendBackKinds["timer"])
+		next := 0
+		r.untilRefused(func() error {
+			err := r.sendBack(next)
+			if err == nil {
+				next++
+				r.commit(int64(next))
+			}
+			return err
+		})
+		retries := r.outcomes()
+
+		time.Sleep(2 * r.request.Delay)
+		finished := &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "%RETRY%G", Offset: retries}
+		require.NoError(t, second(protocol.Call(t.Context(), masterConn(t, r.c), finished)))
+		time.Sleep(time.Minute)
+		assert.EqualValues(t, 1, r.outcomesAddedBy(next))
 	})
 }
 
