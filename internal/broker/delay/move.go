@@ -21,7 +21,7 @@ func (s *Service) Move(ctx context.Context, upTo int64) error {
 			}
 		}
 	}
-	return s.Persist(ctx) // the saved progress is the pin
+	return s.Persist(ctx) // the log does not record a skipped message
 }
 
 // moveSome moves the first messages of a level, and reports whether there may be more.

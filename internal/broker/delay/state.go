@@ -52,8 +52,7 @@ func (*State) DropTopic(string) {}
 // Oldest implements logstate.Machine. It may block for reads from disk.
 func (s *State) Oldest() (oldest int64) {
 	for level := range s.log.Levels() {
-		first, end := s.log.Bounds(level)
-		if next := max(first, s.progress.Offset(level)); next < end {
+		if next, end := s.Pending(level); next < end {
 			position, err := s.log.Position(level, next)
 			if err != nil {
 				return 1 // unknown: keep everything
@@ -71,16 +70,16 @@ func (s *State) Pending(level int) (next, end int64) {
 	return min(max(next, first), end), end
 }
 
-// next returns a level's first undelivered offset. It may be outside the level's queue.
+// next returns a level's first undelivered offset. It may be beyond the level's queue. The saved
+// progress may precede the queue, because retention does not wait for a save.
 func (s *State) next(level int) int64 {
 	s.mu.Lock()
 	delivered := s.delivered[level]
 	s.mu.Unlock()
-	saved := s.progress.Offset(level)
 	first, end := s.log.Bounds(level)
-	first = max(first, saved)
+	first = max(first, s.progress.Offset(level))
 	if delivered == 0 || first >= end {
-		return saved
+		return first
 	}
 	return first + int64(sort.Search(int(end-first), func(i int) bool {
 		position, err := s.log.Position(level, first+int64(i))
