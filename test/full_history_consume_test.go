@@ -116,6 +116,10 @@ func (h *fullHistory) stopGroups() {
 	}
 }
 
+func (h *fullHistory) runningGroups() []*fullGroup {
+	return slices.DeleteFunc(slices.Clone(h.groups), func(g *fullGroup) bool { return g.consumer == nil })
+}
+
 func (h *fullHistory) toggleGroup() {
 	if g := pick(h.rng, h.groups); g.consumer == nil {
 		h.startGroup(g)

@@ -123,6 +123,7 @@ type fullMix struct {
 	Resends    bool // dead letters are resent in each outage, and when all faults end
 	LongErrors bool // the handlers' error becomes long during an outage
 	Keys       int  // of each message
+	ShortRuns  bool // while the history waits for progress, the program runs only for shortRunTime at a time
 	Redeploys  bool // groups change their consumers, topics and start positions
 }
 

@@ -293,9 +293,19 @@ func (h *fullHistory) within(deadline time.Time, holds func() bool) bool {
 		if !time.Now().Before(deadline) {
 			return false
 		}
-		h.sleep(5 * time.Second)
+		h.pause()
 	}
 	return true
+}
+
+// pause gives the broker some time to make progress.
+func (h *fullHistory) pause() {
+	if !h.mix.ShortRuns {
+		h.sleep(5 * time.Second)
+		return
+	}
+	h.nextRun()
+	h.sleep(shortRunTime)
 }
 
 func (h *fullHistory) checkInvariants() {
@@ -489,7 +499,7 @@ func (h *fullHistory) restartWithNewLimit() {
 	if killed {
 		require.NoError(h.t, h.c.Kill("broker-a", 0))
 	}
-	running := slices.DeleteFunc(slices.Clone(h.groups), func(g *fullGroup) bool { return g.consumer == nil })
+	running := h.runningGroups()
 	h.stopGroups()
 	require.NoError(h.t, h.c.Close())
 

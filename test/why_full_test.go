@@ -221,14 +221,37 @@ func TestADeletedLightQueueAndItsSubscriptionLeaveNoOffsetEntry(t *testing.T) {
 		require.NoError(t, admin.DeleteSubscription(t.Context(), "G", names[0]))
 		require.NoError(t, admin.DeleteSubscription(t.Context(), "G", names[1]))
 		require.NoError(t, admin.DeleteTopic(t.Context(), names[1]))
-		time.Sleep(time.Minute)
-
-		dir := r.c.Master("broker-a").Dir()
-		require.NoError(t, r.c.Close())
-		saved, err := os.ReadFile(filepath.Join(dir, "config", "consumerOffset.json"))
-		require.NoError(t, err)
-		assert.NotContains(t, string(saved), "%LMQ%")
+		r.assertLightQueuesLoseTheirOffsets()
 	})
+}
+
+// The running consumer commits the offset 0 of the deleted queue.
+func TestALightQueueThatIsDeletedJustBeforeARestartLeavesNoOffsetEntry(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newUnreadRig(t)
+		admin, names := r.c.Admin(), inboxNames(0, 1)
+		co := r.consume(pocketmq.ConsumerConfig{Group: "G", LightParent: "T", Subscriptions: all(names[0])})
+		r.send(1, pocketmq.Message{LightQueues: names})
+		time.Sleep(time.Second)
+		require.NoError(t, admin.DeleteTopic(t.Context(), names[0]))
+		time.Sleep(time.Second)
+		require.NoError(t, co.Shutdown(t.Context()))
+		require.NoError(t, admin.DeleteSubscription(t.Context(), "G", names[0]))
+
+		require.NoError(t, r.c.Kill("broker-a", 0))
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		r.assertLightQueuesLoseTheirOffsets()
+	})
+}
+
+// assertLightQueuesLoseTheirOffsets closes the cluster.
+func (r *unreadRig) assertLightQueuesLoseTheirOffsets() {
+	time.Sleep(time.Minute)
+	dir := r.c.Master("broker-a").Dir()
+	require.NoError(r.t, r.c.Close())
+	saved, err := os.ReadFile(filepath.Join(dir, "config", "consumerOffset.json"))
+	require.NoError(r.t, err)
+	assert.NotContains(r.t, string(saved), "%LMQ%")
 }
 
 // The settings alone fill the broker, so it keeps no message whose shares the status could count.

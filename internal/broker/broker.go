@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -29,7 +28,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/rocketmq/originprops"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/internal/transport/neterr"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -106,7 +104,8 @@ type Broker struct {
 
 	serving      atomic.Bool // all parts exist; requests are refused until then
 	draining     atomic.Bool
-	refusedSend  atomic.Bool // see noteRefusal
+	refusedSend  atomic.Bool   // see noteRefusal
+	refusals     chan struct{} // capacity 1; wakes maintainMetadata
 	lastSession  atomic.Uint64
 	conns        atomic.Int64
 	unnamedConns atomic.Int64 // of conns, those of official clients
@@ -122,6 +121,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		Policy: &cfg.Policy, Warnings: apache.NewWarnings(cfg.Store.Logger),
 	}
 	b := &Broker{cfg: cfg, env: env, name: env.Node(), gate: inject.Gate{Disk: cfg.Store.Disk}, mux: node.Mux{}}
+	b.refusals = make(chan struct{}, 1)
 	if cfg.DropIn != nil {
 		b.cfg.Chaos, b.route.added = cfg.DropIn.Chaos, make(map[int]protocol.Listener)
 	}
@@ -221,7 +221,7 @@ func (b *Broker) startPeriodicTasks() {
 	b.every(b.cfg.PersistInterval, b.persist)
 	b.env.Tasks.Every(b.cfg.PersistInterval, b.remoteFetcher())
 	b.env.Tasks.Every(b.cfg.ClientScan, b.expireClients)
-	b.every(b.cfg.PersistInterval, b.metadataMaintainer())
+	b.env.Tasks.Go(b.maintainMetadata)
 	b.every(clients.UnreadInterval, b.clients.UnreadChecker())
 	b.watchDurable()
 }
@@ -358,12 +358,5 @@ func (b *Broker) expireClients(ctx context.Context, now time.Time) {
 		return
 	}
 	b.clients.Expire(now)
-	b.meta.Offsets.ExpireRestarts(func(group, topic string, committed bool) bool {
-		if committed && (!message.IsLightQueue(topic) || b.storage.Store().NextOffset(topic, 0) > 0) {
-			return false // the topic exists again; a light queue accepts commits even if it does not
-		}
-		topics := b.members.MemberTopics(group)
-		return len(topics) > 0 && !slices.Contains(topics, topic)
-	})
-	b.meta.Offsets.FoldMoves()
+	b.expireOffsetEntries()
 }

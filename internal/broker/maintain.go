@@ -6,41 +6,79 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
 
 // shrinkPause limits how often a full broker rewrites its metadata.
 const shrinkPause = 30 * time.Second
 
-// metadataMaintainer returns the task that maintains the subscription records. While sends are
-// refused, it also frees the space of deleted metadata.
-func (b *Broker) metadataMaintainer() func(context.Context) {
-	maintain := b.progress.Maintainer()
-	var shrunkAt time.Time
-	return func(ctx context.Context) {
-		starting := func(src progress.Source) bool { return src.Down && src.Name != b.env.Name && !b.knowsSibling(src.Name) }
-		if slices.ContainsFunc(b.lagSources(), starting) { // its first members may be outdated, so copy nothing yet
-			return
-		}
-		freesSpace := time.Since(shrunkAt) >= shrinkPause && b.lacksSpace()
-		if err := maintain(ctx, freesSpace); err != nil && ctx.Err() == nil {
+// maintainMetadata is the task that maintains the subscription records. While sends are refused, it also
+// frees the space of deleted metadata. That awaits no tick, because a short run of a program has none.
+func (b *Broker) maintainMetadata(ctx context.Context) {
+	maintainer := b.progress.Maintainer()
+	maintain := func(freesSpace bool) {
+		if err := maintainer(ctx, freesSpace); err != nil && ctx.Err() == nil {
 			b.env.Log.Error("subscriptions not persisted", "err", err, risk.Unprotected())
 		}
-		if !freesSpace {
+	}
+	ticker := time.NewTicker(b.cfg.PersistInterval)
+	defer ticker.Stop()
+	var shrunkAt time.Time
+	isTick := false
+	for {
+		switch {
+		case b.gate.Pass(ctx) != nil || b.awaitsSibling():
+		case time.Since(shrunkAt) >= shrinkPause && b.lacksSpace():
+			b.expireOffsetEntries() // an offset keeps the record of its deleted subscription
+			maintain(true)
+			shrunkAt = time.Now()
+			if err := b.meta.Shrink(); err != nil && !store.IsDiskFull(err) { // a full disk is reported anyway
+				b.env.Log.Warn("cannot rewrite the metadata files to free space; retrying later", "err", err)
+			}
+		case isTick:
+			maintain(false)
+		}
+		select {
+		case <-ticker.C:
+			isTick = true
+		case <-b.refusals:
+			isTick = false
+		case <-ctx.Done():
 			return
 		}
-		shrunkAt = time.Now()
-		if err := b.meta.Shrink(); err != nil && !store.IsDiskFull(err) { // a full disk is reported anyway
-			b.env.Log.Warn("cannot rewrite the metadata files to free space; retrying later", "err", err)
-		}
 	}
+}
+
+// awaitsSibling reports whether another broker group is starting. Its first members may be outdated, so
+// their records must not be copied yet.
+func (b *Broker) awaitsSibling() bool {
+	return slices.ContainsFunc(b.lagSources(), func(src progress.Source) bool {
+		return src.Down && src.Name != b.env.Name && !b.knowsSibling(src.Name)
+	})
+}
+
+// expireOffsetEntries removes what deleted queues have left in the table of offsets.
+func (b *Broker) expireOffsetEntries() {
+	b.meta.Offsets.ExpireRestarts(func(group, topic string, committed bool) bool {
+		if committed && (!message.IsLightQueue(topic) || b.storage.Store().NextOffset(topic, 0) > 0) {
+			return false // the topic exists again; a light queue accepts commits even if it does not
+		}
+		topics := b.members.MemberTopics(group)
+		return len(topics) > 0 && !slices.Contains(topics, topic)
+	})
+	b.meta.Offsets.ExpireLightQueues(func(group, queue string) bool {
+		return b.storage.Store().NextOffset(queue, 0) == 0 && b.meta.HasGivenUp(group, queue)
+	})
 }
 
 // noteRefusal follows a send that was refused for lack of space. It requests the work that frees
 // space outside the log: the expiry of empty lite topics, and the rewrite of the metadata.
 func (b *Broker) noteRefusal() {
 	b.refusedSend.Store(true)
+	node.Signal(b.refusals)
 	b.lite.NoteRefusal()
 }
 

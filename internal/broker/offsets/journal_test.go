@@ -81,7 +81,7 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 			func() { master.Restart(group, topic, 0) },
 			func() { master.Decide(group, topic, 0) },
 			func() { master.Decide(group, "%LMQ%"+topic, 0) },
-			func() { either.FoldMoves() },
+			func() { either.ExpireLightQueues(func(string, string) bool { return true }) },
 			func() { either.DeleteTopic(topic) },
 			func() { either.DeleteGroup(group) },
 			func() { slave.Lead(0); slave.Follow() },

@@ -91,20 +91,34 @@ func (t *Table) GroupDeletedSince(group string, move int64) bool {
 	return t.moves.last[slotOf(allOf(group, ""))] > move
 }
 
-// FoldMoves frees at a master the moves of light queues in which their group has no offset. Such a move
-// can follow the deletion of its queue, so nothing else would remove it.
-func (t *Table) FoldMoves() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.following {
-		return
-	}
+// ExpireLightQueues removes at a master what can follow the deletion of a light queue: a move without an offset, and
+// a move with the offset 0 if isEnded reports that both the queue and the subscription are gone. isEnded runs without a lock.
+func (t *Table) ExpireLightQueues(isEnded func(group, queue string) bool) {
+	t.mu.RLock()
+	unused := make(map[groupQueue]*cell)
 	for at := range t.moves.last {
-		_, waits := t.resets[at]
-		if message.IsLightQueue(at.topic) && t.cells[at] == nil && !waits {
-			t.foldLocked(at)
+		if t.isUnusedLightQueueLocked(at) {
+			unused[at] = t.cells[at]
 		}
 	}
+	t.mu.RUnlock()
+	for at, c := range unused {
+		if c != nil && !isEnded(at.group, at.topic) {
+			continue
+		}
+		t.mu.Lock()
+		if !t.following && t.cells[at] == c && t.isUnusedLightQueueLocked(at) {
+			t.foldLocked(at)
+		}
+		t.mu.Unlock()
+	}
+}
+
+// isUnusedLightQueueLocked reports whether a group has neither progress nor a pending reset in a light queue.
+func (t *Table) isUnusedLightQueueLocked(at groupQueue) bool {
+	_, waits := t.resets[at]
+	c := t.cells[at]
+	return message.IsLightQueue(at.topic) && !waits && (c == nil || c.Load() == 0)
 }
 
 // foldLocked removes the entries of a queue. Its last move then counts as one of its topic's slot.

@@ -60,12 +60,24 @@ func TestTheMoveOfALightQueueWithoutAnOffsetJoinsItsSlot(t *testing.T) {
 	table.Set(consumed.group, consumed.topic, 0, 1)
 	table.Decide(deleted.group, deleted.topic, 0)
 
-	table.FoldMoves()
+	table.ExpireLightQueues(func(string, string) bool { return true })
 	assert.NotContains(t, table.moves.last, deleted)
 	assert.NotContains(t, table.index, allOf("", deleted.topic))
 	assert.Contains(t, table.moves.last, consumed)
 	assert.True(t, table.moves.since(deleted, 1), "a slave's earlier commit stays stale")
 	assert.False(t, table.moves.since(deleted, 2))
+}
+
+func TestTheOffsetZeroOfALightQueueStaysUntilItsSubscriptionEnds(t *testing.T) {
+	table := open(t, statefile.Options{})
+	table.Set("ended", "%LMQ%q", 0, 0)
+	table.Set("subscribed", "%LMQ%q", 0, 0)
+
+	table.ExpireLightQueues(func(group, _ string) bool { return group == "ended" })
+	_, hasOffset := table.Query("ended", "%LMQ%q", 0)
+	assert.False(t, hasOffset)
+	_, hasOffset = table.Query("subscribed", "%LMQ%q", 0)
+	assert.True(t, hasOffset)
 }
 
 func TestMovesAndOwnOffsetsSurviveInTheFile(t *testing.T) {
