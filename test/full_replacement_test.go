@@ -134,7 +134,8 @@ func TestTheNextMasterKnowsAReplacement(t *testing.T) {
 
 func TestAReplacementKeepsTheCommitBeforeIt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newReplacementRig(t, sendBackKinds["timer"])
+		// Under smallLimit, the first replacement and the blocks of new files can cause a deficit, in which the second waits.
+		r := newReplacementRig(t, sendBackKinds["timer"], func(cfg *pocketmq.ClusterConfig) { cfg.MaxBytes = 3 * smallLimit })
 		require.NoError(t, r.sendBack(0))
 		r.commit(1)
 		require.NoError(t, r.sendBack(1))

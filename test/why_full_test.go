@@ -260,12 +260,15 @@ func TestAnEmptyBrokerThatRefusesSendsReportsNoRoom(t *testing.T) {
 		r := newUnreadRig(t)
 		metrics := r.c.Broker("broker-a", 0).Metrics
 		const free = 1200 << 10 // above the minimum of a sixth, and below the debt and the shares
-		for i := 0; metrics().Store.DirBytes < unreadLimit-free; i++ {
+		isFilled := func() bool { return metrics().Store.DirBytes >= unreadLimit-free }
+		for i := 0; !isFilled(); i++ {
 			name := fmt.Sprint(strings.Repeat("t", 120), i)
 			require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: name, ReadQueues: 1}))
 			time.Sleep(100 * time.Millisecond)
+			if isFilled() { // that measurement may include a temporary file, or a journal that is then rewritten
+				time.Sleep(time.Minute)
+			}
 		}
-		time.Sleep(time.Minute)
 
 		before := metrics()
 		require.ErrorIs(t, second(r.p.Send(t.Context(), text("T", "small"))), pocketmq.ErrDiskFull)
