@@ -39,6 +39,8 @@ type Handlers struct {
 	Snapshots *node.Streams
 	Delays    func() *delay.Service // returns nil unless the broker delivers delayed messages
 
+	// AwaitTimers is timer.Service.AwaitRound.
+	AwaitTimers func(context.Context) error
 	// ResetFloors is retain.Policy.ResetFloors.
 	ResetFloors func(group, topic string) map[int]int64
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop

@@ -142,7 +142,14 @@ func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int
 	if err := h.ForgetPopped(ctx, func(_, popped string, _ int) bool { return lite.Topic(popped).Owner() == topic }, func() {}); err != nil {
 		return 0, err
 	}
-	if err := h.Replica.Limited(ctx, func(ctx context.Context) error { return delays.Delete(ctx, topic) }); err != nil {
+	// So must a delivery of a timer or a delay level that has found the topic.
+	err = h.Replica.Limited(ctx, func(ctx context.Context) error {
+		if err := h.AwaitTimers(ctx); err != nil {
+			return err
+		}
+		return delays.Exclusively(ctx, func() error { return delays.Delete(ctx, topic) })
+	})
+	if err != nil {
 		return 0, err
 	}
 	return h.Meta.DropQueues(topic)

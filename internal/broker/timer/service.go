@@ -78,6 +78,15 @@ func (s *Service) Exclusively(ctx context.Context, f func() error) error {
 	return f()
 }
 
+// AwaitRound waits for the deliveries in progress. Unlike Exclusively, it also works while the state is incomplete.
+func (s *Service) AwaitRound(ctx context.Context) error {
+	if err := s.lock.LockContext(ctx); err != nil {
+		return err
+	}
+	s.lock.Unlock()
+	return nil
+}
+
 // worker is the delivery loop of one master role.
 type worker struct {
 	*Service
