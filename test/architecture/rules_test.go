@@ -22,6 +22,7 @@ var goroutineOwners = map[string]string{
 	"contrib/grpcproxy/internal/proxy/proxy.go":    "ends revoked sessions: joined by Close",
 	"internal/access/stream.go":                    "the handshakes of streams: joined by the listener's Close",
 	"internal/disk/backup/writer.go":               "syncs of files: joined before the function returns",
+	"internal/broker/broker.go":                    "maintenance of the metadata: joined when the broker stops",
 	"internal/broker/clients/relay.go":             "one request per member: joined before the handler returns",
 	"internal/broker/litetopics/service.go":        "expiry: joined when the master role ends",
 	"internal/broker/metadata/machine.go":          "a slave's save: joined with the broker's tasks",
