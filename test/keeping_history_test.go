@@ -287,6 +287,7 @@ func (h *keepingHistory) deadLetters() []*pocketmq.MessageExt {
 
 // resolveDeadLetters deletes some. The resent ones fail again, and stay.
 func (h *keepingHistory) resolveDeadLetters() {
+	synctest.Wait() // retention that is due now would delete a letter between its listing and its deletion
 	resend, ids := h.rng.IntN(3) == 0, []string{}
 	for _, m := range h.deadLetters() {
 		if h.rng.IntN(2) == 0 {
