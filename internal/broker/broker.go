@@ -358,5 +358,6 @@ func (b *Broker) expireClients(ctx context.Context, now time.Time) {
 		return
 	}
 	b.clients.Expire(now)
-	b.expireOffsetEntries()
+	b.expireRestarts()
+	b.expireLightQueueOffsets()
 }

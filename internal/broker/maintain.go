@@ -32,12 +32,14 @@ func (b *Broker) maintainMetadata(ctx context.Context) {
 		switch {
 		case b.gate.Pass(ctx) != nil || b.awaitsSibling():
 		case time.Since(shrunkAt) >= shrinkPause && b.lacksSpace():
-			b.expireOffsetEntries() // an offset keeps the record of its deleted subscription
+			b.expireLightQueueOffsets() // an offset keeps the record of its deleted subscription
 			maintain(true)
 			shrunkAt = time.Now()
 			if err := b.meta.Shrink(); err != nil && !store.IsDiskFull(err) { // a full disk is reported anyway
 				b.env.Log.Warn("cannot rewrite the metadata files to free space; retrying later", "err", err)
 			}
+			// The last measurement may include the rewrite's temporary file. After an error, the periodic one follows.
+			_ = b.storage.Store().Measure(ctx)
 		case isTick:
 			maintain(false)
 		}
@@ -60,8 +62,9 @@ func (b *Broker) awaitsSibling() bool {
 	})
 }
 
-// expireOffsetEntries removes what deleted queues have left in the table of offsets.
-func (b *Broker) expireOffsetEntries() {
+// expireRestarts removes the resets of deleted queues. It depends on a group's members, so it must not
+// run right after a start, when only some of them have reconnected.
+func (b *Broker) expireRestarts() {
 	b.meta.Offsets.ExpireRestarts(func(group, topic string, committed bool) bool {
 		if committed && (!message.IsLightQueue(topic) || b.storage.Store().NextOffset(topic, 0) > 0) {
 			return false // the topic exists again; a light queue accepts commits even if it does not
@@ -69,6 +72,10 @@ func (b *Broker) expireOffsetEntries() {
 		topics := b.members.MemberTopics(group)
 		return len(topics) > 0 && !slices.Contains(topics, topic)
 	})
+}
+
+// expireLightQueueOffsets removes what deleted light queues have left in the table of offsets.
+func (b *Broker) expireLightQueueOffsets() {
 	b.meta.Offsets.ExpireLightQueues(func(group, queue string) bool {
 		return b.storage.Store().NextOffset(queue, 0) == 0 && b.meta.HasGivenUp(group, queue)
 	})
