@@ -330,6 +330,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 		assert.Error(t, err)
 		assert.NotErrorIs(t, err, ErrSilent, "at once")
 		time.Sleep(DefaultHousekeeping + goodbyeTime)
+		synctest.Wait() // the silent connections end at this instant
 		s := startSlave(t, newMemLog(), n, 1, nil)
 		synctest.Wait()
 		assert.True(t, s.Status().Connected)
