@@ -23,7 +23,8 @@ type fullGroup struct {
 	runsAs   readerKind         // of its consumer
 	consumer *pocketmq.Consumer // nil while the group is stopped
 
-	hasStarted bool // the broker has saved that
+	hasStarted     bool // the broker has saved that
+	mayKeepUnnamed bool // an ordinary consumer has left offsets that keep messages without a lite topic
 
 	failure   handlerFailure // what the handler returns for every message; "" = nil
 	hasFailed bool           // the group may have dead letters

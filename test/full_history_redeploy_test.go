@@ -59,7 +59,7 @@ func (h *fullHistory) switchReader() {
 		g.runsAs = pick(h.rng, []readerKind{lightReader, lightPopReader})
 	case liteRoute:
 		if h.mix.MaxAge == 0 { // a parent and its lite topics expire separately, so a change can miss a few reports
-			g.runsAs = h.drawReaderOfParent(g)
+			h.switchReaderOfParent(g)
 		}
 	default:
 		g.runsAs = pick(h.rng, topicReaders)
@@ -67,14 +67,32 @@ func (h *fullHistory) switchReader() {
 	h.startGroup(g)
 }
 
-// drawReaderOfParent does not return to lite consumers while the group may have an unfinished
-// message without a lite topic. Only an ordinary consumer gets that.
-func (h *fullHistory) drawReaderOfParent(g *fullGroup) readerKind {
-	kind := pick(h.rng, append(slices.Clone(topicReaders), liteReader, liteReader))
-	if kind == liteReader && slices.Contains(h.mix.Routes, plainRoute) && h.keptIn(g, "T") > 0 {
-		return g.runsAs
+func (h *fullHistory) switchReaderOfParent(g *fullGroup) {
+	g.mayKeepUnnamed = g.mayKeepUnnamed || g.runsAs != liteReader && h.sendsUnnamed()
+	g.runsAs = pick(h.rng, append(slices.Clone(topicReaders), liteReader, liteReader))
+}
+
+func (h *fullHistory) sendsUnnamed() bool {
+	return slices.ContainsFunc(h.mix.Routes, func(r messageRoute) bool { return r != liteRoute })
+}
+
+// skipUnnamed follows the advice of ErrDiskFull for the groups that have returned to lite consumers, once
+// they have handled all that they must get. It reports whether none of them has offsets in the parent any longer.
+func (h *fullHistory) skipUnnamed() bool {
+	isOwnQueue := func(q pocketmq.QueueLag) bool { return q.Queue.Topic == "T" && q.Queue.QueueID >= 0 }
+	for _, g := range h.groups {
+		if !g.mayKeepUnnamed || g.runsAs != liteReader {
+			continue
+		}
+		require.NoError(h.t, h.c.Admin().SkipBacklog(h.t.Context(), g.name, "T"))
+		queues, err := h.c.Admin().Lag(h.t.Context(), g.name)
+		require.NoError(h.t, err)
+		if slices.ContainsFunc(queues, isOwnQueue) {
+			return false
+		}
+		g.mayKeepUnnamed = false
 	}
-	return kind
+	return true
 }
 
 // broadcast runs a group, or a new one, with a broadcasting member. That finishes no message of a subscription.
@@ -116,8 +134,7 @@ func (h *fullHistory) leaveParent(g *fullGroup) {
 	}
 	h.bind(g, "U")
 	noneFellDue := time.Since(began) == 0
-	allHaveLiteTopics := !slices.ContainsFunc(h.mix.Routes, func(r messageRoute) bool { return r != liteRoute }) // the others become its backlog
-	if noneFellDue && allHaveLiteTopics {
+	if noneFellDue && !h.sendsUnnamed() { // messages without a lite topic become its backlog
 		require.LessOrEqual(h.t, h.keptIn(g, "T"), before, "kept for group %s after its binding changed", g.name)
 	}
 }

@@ -589,7 +589,7 @@ func (h *fullHistory) drain() {
 		if h.mix.MaxAge > 0 { // an expired message is no lag, although its outcome may still wait for space
 			h.sleep(refusalTime)
 		}
-		return h.emptyTable() && h.handledAll() && h.brokerAgrees()
+		return h.emptyTable() && h.handledAll() && h.skipUnnamed() && h.brokerAgrees()
 	})
 	if !finished {
 		h.t.Fatalf("messages are unfinished after %v without faults", drainTime)

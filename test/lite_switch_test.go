@@ -160,3 +160,52 @@ func TestWhatLiteConsumersHaveFinishedIsNoLossInTheParent(t *testing.T) {
 		require.EqualValues(t, 1, r.losses.Load())
 	})
 }
+
+// returnPastUnnamed runs a group with lite consumers after ordinary ones. A message without a lite topic arrives between them.
+func (r *remedyRig) returnPastUnnamed(group string) {
+	lite := pocketmq.ConsumerConfig{Group: group, LiteTopics: true}
+	require.NoError(r.t, r.start(lite).Close())
+	co := r.start(pocketmq.ConsumerConfig{Group: group})
+	time.Sleep(time.Second)
+	require.NoError(r.t, co.Close())
+	require.NoError(r.t, r.send())
+	r.start(lite)
+}
+
+func TestSkipBacklogEndsWhatLiteConsumersDoNotGet(t *testing.T) {
+	type variant struct{ hasPending, losesPower bool }
+	eachInBubble(t, map[string]variant{"plain": {}, "pending": {hasPending: true}, "power failure": {losesPower: true}}, func(t *testing.T, v variant) {
+		r := newRemedyRig(t, nil)
+		r.start(pocketmq.ConsumerConfig{Group: "ordinary"})
+		r.returnPastUnnamed("G")
+		if v.hasPending {
+			require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("later"), Delay: time.Hour})))
+		}
+		require.ErrorContains(t, r.fill(), "Admin.SkipBacklog")
+
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
+		if v.losesPower {
+			require.NoError(t, r.c.PowerOff("broker-a", 0))
+			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		}
+		for began := time.Now(); r.send() != nil; time.Sleep(100 * time.Millisecond) { // a producer that repeats its send
+			require.Less(t, time.Since(began), time.Minute)
+		}
+		r.passTwiceTheLimit(r.send)
+		require.Zero(t, r.losses.Load())
+	})
+}
+
+func TestSkipBacklogKeepsAPendingMessageThatNoOtherGroupGets(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		r.returnPastUnnamed("G")
+		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("later"), Delay: time.Minute})))
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
+		time.Sleep(2 * time.Minute)
+		kept := r.c.Master("broker-a").Status().Kept
+		require.Len(t, kept, 1)
+		require.Equal(t, "G", kept[0].Group)
+		require.EqualValues(t, 1, kept[0].Messages)
+	})
+}

@@ -258,7 +258,8 @@ func (b *Broker) wireAdministration(deleted pop.Deleted, scanner *scan.Scanner) 
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
 		AwaitTimers: b.timers.AwaitRound, ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats,
-		PrepareBinding: b.lite.PrepareBinding, KeepsDurableIn: b.retention.KeepsDurableIn, ResetFloors: b.retention.ResetFloors,
+		PrepareBinding: b.lite.PrepareBinding, SkipParent: b.lite.SkipParent,
+		KeepsDurableIn: b.retention.KeepsDurableIn, ResetFloors: b.retention.ResetFloors,
 		Addr: b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner,
 		Backlog: b.Backlog, Kept: b.retention.Describe, MaxBytes: cfg.Store.MaxBytes, Registered: b.registrar.Registered,
 		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite), IsDeleted: deleted.Has, FirstUndeleted: deleted.First, Snapshots: &b.snapshots,

@@ -41,6 +41,8 @@ type Handlers struct {
 
 	// AwaitTimers is timer.Service.AwaitRound.
 	AwaitTimers func(context.Context) error
+	// SkipParent is litetopics.Service.SkipParent.
+	SkipParent func(ctx context.Context, group, parent string) error
 	// ResetFloors is retain.Policy.ResetFloors.
 	ResetFloors func(group, topic string) map[int]int64
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop

@@ -31,6 +31,12 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	if err := cmp.Or(h.Meta.CheckGroupName(q.Group), topicErr, h.Meta.RequireGroup(q.Group)); err != nil {
 		return nil, err
 	}
+	backwardOnly := q.BackwardOnly && q.Offset == nil && !h.Env.Policy.AlwaysForceReset // Java never sets isForce with an offset
+	if skipsAll := q.Time.IsZero() && q.QueueID < 0 && q.Offset == nil && !backwardOnly; skipsAll {
+		if err := h.SkipParent(ctx, q.Group, q.Topic); err != nil {
+			return nil, err
+		}
+	}
 	first, last := 0, topic.ReadQueues-1
 	bound := h.Progress.IsBound(q.Group, q.Topic)
 	onlyLite := bound && !h.Meta.HasOffsets(q.Group, q.Topic)
@@ -58,7 +64,6 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		}
 		targets[id] = offset
 	}
-	backwardOnly := q.BackwardOnly && q.Offset == nil && !h.Env.Policy.AlwaysForceReset // Java never sets isForce with an offset
 	move := h.Meta.ResetOffset
 	if h.Members.Broadcasts(q.Group) {
 		if backwardOnly {

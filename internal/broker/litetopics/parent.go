@@ -14,7 +14,7 @@ func (s *Service) dropUnusedParentOffsets(ctx context.Context) error {
 	}
 	for _, group := range s.Groups() {
 		parent := s.Meta.Groups.Lite(group).Parent
-		if parent == "" || !s.Meta.HasOffsets(group, parent) || !s.HasOnlyLiteClients(group, parent) {
+		if !s.hasUnusedOffsets(group, parent) {
 			continue
 		}
 		needed, err := s.needsParent(ctx, group, parent)
@@ -26,6 +26,30 @@ func (s *Service) dropUnusedParentOffsets(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// hasUnusedOffsets reports whether a group keeps messages by offsets in its parent that none of its clients moves.
+func (s *Service) hasUnusedOffsets(group, parent string) bool {
+	isKeeping := s.Meta.KeepsUnconsumed() && parent != "" && s.IsBound(group, parent) && s.Meta.HasOffsets(group, parent)
+	return isKeeping && s.HasOnlyLiteClients(group, parent)
+}
+
+// SkipParent precedes a reset of a group to the end of a topic, within BeginWrite. It deletes unused offsets,
+// which would keep the next message without a lite topic. They stay for a pending one that no other group gets.
+func (s *Service) SkipParent(ctx context.Context, group, parent string) error {
+	if !s.hasUnusedOffsets(group, parent) {
+		return nil
+	}
+	defer s.leavers.add(group, parent)()
+	if isLastReader := s.skipsUnnamed(parent, s.leavers.of(parent)...); isLastReader {
+		if err := s.Replica.AwaitDispatched(ctx); err != nil {
+			return err
+		}
+		if found, err := s.hasPendingUnnamed(ctx, parent); found || err != nil {
+			return err
+		}
+	}
+	return s.dropOffsets(ctx, group, parent)
 }
 
 // leaveParent follows needsParent, and repeats it for the sends that it may have missed.
