@@ -223,7 +223,7 @@ func (cm *committer) commitTo(ctx context.Context, queues []*heldQueue) failedCo
 	return failed
 }
 
-// handoverPatience is how long an application's commit follows a change of master.
+// handoverPatience is how long an application's commit, or a new subscription, follows a change of master.
 const handoverPatience = 2 * time.Second
 
 // commitAcrossHandover is commitAll, repeated for the broker groups whose former master refuses it.

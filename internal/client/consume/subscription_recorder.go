@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -42,7 +43,7 @@ func (r *recorder) record(ctx context.Context, sub subscription, routed bool) (s
 	case done && !at.Before(sub.since) && time.Since(at) < r.cfg.Rebalance/2:
 		return false
 	}
-	err := r.cfg.client.RecordSubscription(ctx, r.cfg.Group, sub.topic, len(r.recorded) >= maxAwaitedRecords)
+	err := r.request(ctx, sub.topic)
 	r.unsupported = errors.Is(err, protocol.ErrNotSupported)
 	if err != nil {
 		r.log.Debug("subscription not recorded", "topic", sub.topic, "error", err)
@@ -56,6 +57,21 @@ func (r *recorder) record(ctx context.Context, sub subscription, routed bool) (s
 	delete(r.failed, sub.topic)
 	r.recorded[sub.topic] = time.Now()
 	return false
+}
+
+// request follows a change of master for the first request of a topic. A commit that came
+// before the record would wait at the former master, which then reports the subscription as unconfirmed.
+func (r *recorder) request(ctx context.Context, topic string) error {
+	_, done := r.recorded[topic]
+	isFirst := !done && r.failed[topic] == nil
+	until := time.Now().Add(handoverPatience)
+	for pause := time.Duration(0); ; pause = 2*pause + popBackoff {
+		err := r.cfg.client.RecordSubscription(ctx, r.cfg.Group, topic, len(r.recorded) >= maxAwaitedRecords)
+		repeats := isFirst && errors.Is(err, protocol.ErrNotMaster) && time.Now().Before(until)
+		if !repeats || node.Sleep(ctx, min(pause, time.Until(until))) != nil {
+			return err
+		}
+	}
 }
 
 // warn names the subscriptions that no master has recorded when the consumer stops.
