@@ -176,6 +176,7 @@ func drawFullMix(rng *rand.Rand) fullMix {
 		m.RetryIn = time.Minute
 	}
 	m.Redeploys = rng.IntN(3) == 0
+	m.ShortRuns = rng.IntN(8) == 0
 	return m
 }
 

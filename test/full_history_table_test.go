@@ -75,8 +75,10 @@ func (h *fullHistory) passWaitingValue() {
 	_ = co.Close() // a full broker may not take its last outcomes
 	h.sleep(max(time.Until(due), 0))
 	co = consumer(h.t, h.c, cfg)
-	if !h.within(time.Now().Add(longestWait), func() bool { return held.Load() == nil || finished.Load() }) {
-		h.t.Fatalf("the value that waited is not delivered again within %v", longestWait)
+	for began := time.Now(); held.Load() != nil && !finished.Load(); h.sleep(5 * time.Second) { // within one run, which co needs
+		if time.Since(began) >= longestWait {
+			h.t.Fatalf("the value that waited is not delivered again within %v", longestWait)
+		}
 	}
 	_ = co.Close()
 	require.NoError(h.t, h.c.Admin().DeleteGroup(h.t.Context(), cfg.Group))

@@ -633,7 +633,14 @@ func (h *fullHistory) sendLargest() {
 	m := fullMessage{size: int(h.limit/8 + h.rng.Int64N(h.limit/10)), route: h.mix.Routes[0], timing: atOnce}
 	h.rec.Op("send the large message %+v", m)
 	isDecided := func() bool { return h.send(m, 1) || strings.Contains(h.refusal.Error(), "also when it is empty") }
-	if !h.within(deadline, isDecided) {
+	isDecidedInOneRun := func() bool { // only the run that refuses a large message frees space for it
+		if isDecided() {
+			return true
+		}
+		h.sleep(time.Second)
+		return isDecided()
+	}
+	if !h.within(deadline, isDecidedInOneRun) {
 		h.t.Fatalf("sends are refused for %d bytes, %v after all was finished", m.size, refillTime)
 	}
 	time.Sleep(time.Millisecond) // a later lite backlog keeps its parent's messages from its first millisecond on

@@ -25,9 +25,16 @@ func (h *fullHistory) nextRun() {
 		require.NoError(h.t, h.c.Kill("broker-a", 0))
 	}
 	h.stopGroups()
+	resumes := h.resumer != nil
+	if resumes {
+		h.stopResumer()
+	}
 	require.NoError(h.t, h.c.Close())
 	time.Sleep(10 * time.Second)
 	h.start()
+	if resumes {
+		h.startResumer()
+	}
 	for _, g := range running {
 		h.startGroup(g)
 	}
