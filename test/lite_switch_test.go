@@ -1,7 +1,10 @@
 package pocketmq_test
 
 import (
+	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"sync"
@@ -207,5 +210,59 @@ func TestSkipBacklogKeepsAPendingMessageThatNoOtherGroupGets(t *testing.T) {
 		require.Len(t, kept, 1)
 		require.Equal(t, "G", kept[0].Group)
 		require.EqualValues(t, 1, kept[0].Messages)
+	})
+}
+
+func TestAFailureKeepsTheFirstSendAfterLiteTopicsIsTurnedOff(t *testing.T) {
+	type variant struct {
+		pop, failover bool
+		diskDelay     time.Duration
+	}
+	eachInBubble(t, map[string]variant{
+		"pull": {}, "pull, slow disk": {diskDelay: 50 * time.Millisecond}, "pull, failover": {failover: true},
+		"pop": {pop: true}, "pop, slow disk": {pop: true, diskDelay: 50 * time.Millisecond}, "pop, failover": {pop: true, failover: true},
+	}, func(t *testing.T, v variant) {
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}}, func(cfg *pocketmq.ClusterConfig) {
+			if v.failover {
+				cfg.Groups = pair(0, pocketmq.BrokerConfig{})
+				withFailover(cfg)
+			}
+		})
+		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}).Close())
+		time.Sleep(time.Minute + time.Second) // between two periodic saves
+		require.NoError(t, r.c.SlowDisk("broker-a", 0, v.diskDelay))
+		neverFinishes := func(ctx context.Context, _ []*pocketmq.MessageExt) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: v.pop, Handler: neverFinishes})
+		for began := time.Now(); r.send() != nil; time.Sleep(time.Millisecond) {
+			require.Less(t, time.Since(began), time.Second)
+		}
+
+		require.NoError(t, r.c.PowerOff("broker-a", 0))
+		_ = co.Close() // its broker is down
+		if !v.failover {
+			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		}
+		time.Sleep(time.Minute)
+		kept := r.c.Master("broker-a").Status().Kept
+		require.Len(t, kept, 1)
+		require.Equal(t, pocketmq.KeptMessages{Group: "G", Topic: "T", Messages: 1}, kept[0])
+	})
+}
+
+func TestASendWithoutALiteTopicAwaitsTheSaveOfItsReadersOffsets(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir := t.TempDir()
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}}, func(cfg *pocketmq.ClusterConfig) { cfg.Dir = dir })
+		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}).Close())
+		obstacle := filepath.Join(dir, "broker-a-0", "config", "consumerOffset.json.tmp")
+		require.NoError(t, os.MkdirAll(filepath.Join(obstacle, "x"), 0o700))
+		r.start(pocketmq.ConsumerConfig{Group: "G"})
+		time.Sleep(time.Second)
+		require.ErrorContains(t, r.send(), "consumer offsets")
+		require.NoError(t, os.RemoveAll(obstacle))
+		require.NoError(t, r.send())
 	})
 }

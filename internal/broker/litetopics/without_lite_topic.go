@@ -1,6 +1,7 @@
 package litetopics
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -27,7 +28,16 @@ func (s *Service) CheckUnnamed(topic string) error {
 		return protocol.Errorf(protocol.MessageIllegal,
 			"the consumers of topic %s read only its lite topics, so each message needs one: set Message.LiteTopic", topic)
 	}
-	return nil
+	return s.saveReaders()
+}
+
+// saveReaders follows a decision that relies on a group's offsets in a parent. If a crash lost
+// its first ones, the group would no longer keep the messages without a lite topic.
+func (s *Service) saveReaders() error {
+	if !s.Meta.Durable() {
+		return nil
+	}
+	return s.Meta.Offsets.PersistFirst()
 }
 
 // PrepareBinding precedes an update of a group. It checks the next parent, which may be "", and reports what the group loses.
@@ -57,7 +67,7 @@ func (s *Service) beginBinding(ctx context.Context, group, parent string) (done 
 			remove()
 			resume()
 		}
-		if err := s.recheckBinding(ctx, group, parent); err != nil {
+		if err := cmp.Or(s.recheckBinding(ctx, group, parent), s.saveReaders()); err != nil {
 			done()
 			return nil, err
 		}

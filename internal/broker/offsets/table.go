@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/snapshot"
 	"github.com/pocketmq/pocketmq/internal/concurrency/slowlock"
 	"github.com/pocketmq/pocketmq/internal/disk/statefile"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -41,6 +42,8 @@ type Table struct {
 	unsaved  unsaved
 	waiting  atomic.Int64   // len(resets)
 	dirty    atomic.Bool    // changed since the last Persist began
+	begun    atomic.Int64   // counts the cells that were created, except in light queues
+	saved    atomic.Int64   // begun, when the last successful Persist began
 	saving   slowlock.Mutex // serializes Persist; held during file I/O, taken before mu
 	written  written        // guarded by saving
 	backedUp int64          // likewise; the moves that the backup file has
@@ -231,6 +234,9 @@ func (t *Table) cellLocked(at groupQueue) *cell {
 		c.Store(none)
 		t.cells[at] = c
 		t.indexLocked(at)
+		if !message.IsLightQueue(at.topic) {
+			t.begun.Add(1)
+		}
 	}
 	return c
 }
@@ -332,6 +338,25 @@ func (t *Table) Clamp(limit func(topic string, queue int) int64, except ...proto
 func (t *Table) Persist() error {
 	t.saving.Lock()
 	defer t.saving.Unlock()
+	t.mu.RLock() // so that the counted cells have set dirty
+	begun := t.begun.Load()
+	t.mu.RUnlock()
+	if err := t.persist(); err != nil {
+		return err
+	}
+	t.saved.Store(begun)
+	return nil
+}
+
+// PersistFirst is Persist if a group's first offset in a queue may be unsaved, except in a light queue.
+func (t *Table) PersistFirst() error {
+	if t.saved.Load() == t.begun.Load() {
+		return nil
+	}
+	return t.Persist()
+}
+
+func (t *Table) persist() error {
 	if !t.dirty.Swap(false) {
 		return nil
 	}

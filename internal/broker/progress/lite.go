@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"context"
 	"iter"
 	"slices"
 
@@ -51,16 +52,19 @@ func (t *Tracker) ReadsLite(group, topic string) bool {
 }
 
 // startInParent follows a pull. It gives a bound group its first offsets in the parent's own queues, as a pop does.
-// Only those show that the group gets the messages without a lite topic.
-func (t *Tracker) startInParent(group, topic string) {
+// Only those show that the group gets the messages without a lite topic, so they must outlast a failure.
+func (t *Tracker) startInParent(ctx context.Context, group, topic string) {
 	isFirst := t.Meta.KeepsUnconsumed() && t.IsBound(group, topic) && !t.Meta.HasOffsets(group, topic)
 	if !isFirst || t.Members.Broadcasts(group) || !t.Replica.Role().Master {
 		return
 	}
 	for id := range t.Meta.BacklogQueues(topic) {
-		first := metadata.Offset{Group: group, Topic: topic, Queue: id, Offset: t.Storage.Store().MinOffset(topic, id)}
-		_, _ = t.Meta.Advance(first) // a queue without an offset starts there too
+		if _, hasStarted := t.Meta.Offsets.Query(group, topic, id); !hasStarted { // a concurrent pull may commit
+			first := metadata.Offset{Group: group, Topic: topic, Queue: id, Offset: t.Storage.Store().MinOffset(topic, id)}
+			_, _ = t.Meta.Commit(first) // a queue without an offset starts there too
+		}
 	}
+	t.Replica.ReplicateCommit(ctx, true)
 }
 
 // HasOnlyLiteClients reports whether a group has clients, and none reads the own queues of its parent.

@@ -191,7 +191,7 @@ func (t *Tracker) Pull(ctx context.Context, group, topic string) error {
 	err := t.Read(ctx, group, topic)
 	t.RecordStart(group, topic)
 	if err == nil {
-		t.startInParent(group, topic)
+		t.startInParent(ctx, group, topic)
 	}
 	return err
 }
