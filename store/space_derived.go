@@ -18,7 +18,7 @@ func (s *survey) withKeys(bytes int64) int64 {
 
 // withMostKeys is withKeys for records that may have more keys than the average.
 func (s *survey) withMostKeys(bytes int64) int64 {
-	keys := min(scaled(bytes, s.peakKeyDensity-usualKeyDensity), s.indexBytes)
+	keys := min(scaled(bytes, s.peakKeyDensity-usualKeyDensity), s.indexBytes+s.waitingKeyBytes)
 	return max(bytes+keys, s.withKeys(bytes))
 }
 

@@ -34,6 +34,7 @@ type waitingRecord struct {
 	size, later int64
 	fanOut      int64
 	keyDensity  float64 // see cost
+	keyBytes    int64   // see furtherKeyBytes
 	isOutcome   bool
 	liteTopic   string      // the queue of the one that it will enter, or ""
 	resume      *resumeCost // of the retry of a discarded transaction
@@ -186,6 +187,7 @@ func (c *counting) addPins(pins []pin) {
 		c.largest = max(c.largest, w.size)
 		c.fanOut = max(c.fanOut, w.fanOut)
 		c.peakKeyDensity = max(c.peakKeyDensity, w.keyDensity)
+		c.waitingKeyBytes += w.keyBytes
 		if w.isOutcome {
 			c.outcomes += copies.total()
 			c.postponed += w.later
@@ -210,6 +212,7 @@ func (c *counting) readWaiting(position int64) waitingRecord {
 		later:      c.cfg.waitingCost(record),
 		fanOut:     c.cfg.fanOutOf(record),
 		keyDensity: keyDensityOf(keyCount(record), int64(len(record))),
+		keyBytes:   furtherKeyBytes(record),
 		isOutcome:  isOutcomeTopic(destinationOf(record)),
 		liteTopic:  liteQueueOf(record),
 		resume:     c.cfg.resumeCostOf(record),
@@ -245,6 +248,8 @@ type survey struct {
 	fanOut      int64      // about the largest of a live record; see cost
 	keyDensity  float64    // bytes of key index per byte of log
 	indexBytes  int64      // of the key index
+	// waitingKeyBytes is what the waiting records will add to the key index.
+	waitingKeyBytes int64
 	// peakKeyDensity is the largest cost.keyDensity of a waiting record. The ledger adds those of this run.
 	peakKeyDensity float64
 

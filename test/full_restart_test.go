@@ -43,10 +43,7 @@ func TestAnUnfinishedReplacementTakesNoRoomAfterARestart(t *testing.T) {
 func TestARestartKeepsTheRoomForTheKeysOfWaitingMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRemedyRig(t, nil, func(cfg *pocketmq.ClusterConfig) { cfg.MaxBytes = 2 * smallLimit })
-		keys := make([]string, manyKeys)
-		for i := range keys {
-			keys[i] = strconv.FormatInt(int64(i), 36)
-		}
+		keys := shortKeys()
 		for i := range 280 {
 			m := &pocketmq.Message{Topic: "T", Keys: keys, Body: []byte("x"), Delay: time.Duration(i%2) * time.Hour}
 			require.NoError(t, second(r.p.Send(t.Context(), m)))
@@ -62,4 +59,31 @@ func TestARestartKeepsTheRoomForTheKeysOfWaitingMessages(t *testing.T) {
 		crashAndRestart(t, r.c)
 		assert.InDelta(t, before, room(), 100<<10)
 	})
+}
+
+// Otherwise sends and new metadata take the room by which the cleaner's share grows when they are due.
+func TestTheCleanersShareIncludesTheKeysOfWaitingMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRemedyRig(t, nil)
+		for range 30 {
+			m := &pocketmq.Message{Topic: "T", Keys: shortKeys(), Body: []byte("x"), Delay: time.Hour}
+			require.NoError(t, second(r.p.Send(t.Context(), m)))
+		}
+		for range 50 { // near the limit, the room is counted and not estimated
+			require.NoError(t, r.send())
+		}
+		time.Sleep(time.Minute)
+		before := r.c.Master("broker-a").Metrics().Store.RoomBytes
+		require.Positive(t, before)
+		time.Sleep(time.Hour)
+		assert.Less(t, before-r.c.Master("broker-a").Metrics().Store.RoomBytes, int64(48<<10), "bytes of room that the deliveries have taken")
+	})
+}
+
+func shortKeys() []string {
+	keys := make([]string, manyKeys)
+	for i := range keys {
+		keys[i] = strconv.FormatInt(int64(i), 36)
+	}
+	return keys
 }
