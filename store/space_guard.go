@@ -71,7 +71,7 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 		}
 		g.plan(state, s, d, isSettled && !awaitsKeys)
 	} else {
-		state.floors = g.floorsOf(state, isSettled)
+		state.floors = g.floorsOf(state, isSettled, 0)
 	}
 	if hasDeleted {
 		g.signals.wakeJanitor()
@@ -113,12 +113,17 @@ func (l limit) isFar(worst load, d demands) bool {
 // has overlapped it, and all keys are read. Any other may count a record and its replacement as live, or
 // miss freed space. It must not lower the room, because a false deficit would give the cleaner's
 // share away. In a true one, the higher floors refuse appends, and so a settled measurement follows.
-func (g *diskGuard) floorsOf(state *spaceState, isSettled bool) (list []floors) {
+// During a step, even that may miss some bytes: the keys of the step's garbage are only estimated.
+func (g *diskGuard) floorsOf(state *spaceState, isSettled bool, mayMiss int64) (list []floors) {
 	last := g.ledger.state()
 	for _, l := range state.limits {
 		room := l.room(state.load)
 		i := slices.IndexFunc(last.limits, func(other limit) bool { return other.ofDir == l.ofDir })
-		if !isSettled && i >= 0 {
+		switch {
+		case i < 0:
+		case isSettled:
+			room = min(max(room, last.floors[i].room), room+mayMiss)
+		default:
 			room = max(room, last.floors[i].room)
 		}
 		list = append(list, l.floors(state.load, room))
@@ -144,7 +149,7 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	}
 	ld.gain += hidden
 	state.load = ld
-	state.floors = g.floorsOf(state, isSettled)
+	state.floors = g.floorsOf(state, isSettled, hidden)
 	plan := cleaningPlan{budget: maxCarryStep, stalled: d.stalled}
 	for i, f := range state.floors {
 		l := state.limits[i]
