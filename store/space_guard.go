@@ -76,7 +76,8 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	if hasDeleted {
 		g.signals.wakeJanitor()
 	}
-	if earlier != earlierUnknown { // until then the owner may pin records that it has delivered
+	mayPinDelivered := earlier == earlierUnknown
+	if isSettled && !mayPinDelivered && !d.lendsShare {
 		g.warnUncleanable(state.isUncleanable())
 	}
 	g.fresh = state

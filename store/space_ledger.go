@@ -25,6 +25,8 @@ type ledger struct {
 		largest int64 // of the kept records that the last survey has counted, or that followed it
 		refusal refusal
 		stall   stall
+		// lentAt is the log's first position when a delivery last took the cleaner's share in order to free the first file.
+		lentAt int64
 		// keyDensity is the largest of any cost.
 		keyDensity float64
 		metadata   metadataGrowth
@@ -127,6 +129,11 @@ func (l *ledger) admit(b *Batch, opt AppendOptions, end int64) error {
 	}
 	if p == ForDelivery && opt.Serves == l.mu.stall.serves {
 		l.mu.stall = stall{}
+	}
+	for _, f := range l.mu.state.floors {
+		if p == ForDelivery && f.deficit == sharesShrunk && l.mayUseLastBytes(f, checked, p, opt.Serves) {
+			l.mu.lentAt = l.log.First()
+		}
 	}
 	if p == ForMessage && k.perReader > 0 { // only a survey knows the readers of a new queue
 		k.later += l.newQueueBytes(b) * max(unknownReaders-readers, 0)
@@ -388,6 +395,7 @@ type demands struct {
 	keyDensity        float64
 	refused           int64 // refusal.extra, or 0
 	stalled           int64 // see stall.position
+	lendsShare        bool  // the deletion of the first file will return the cleaner's share; see lentAt
 	metadataGrows     bool  // so a measurement may see a file together with its replacement
 }
 
@@ -397,6 +405,7 @@ func (l *ledger) demands(fanOut int64) demands {
 	l.mu.fanOut = max(l.mu.fanOut, fanOut)
 	d := demands{borrowed: l.mu.step.borrowed, stepEnd: l.mu.step.end, fanOut: l.mu.fanOut, keyDensity: l.mu.keyDensity}
 	d.stalled = l.mu.stall.position(l.log.First())
+	d.lendsShare = l.mu.lentAt == l.log.First()
 	d.metadataGrows = l.mu.metadata.unseen > 0
 	if l.mu.refusal.isRecent() {
 		d.refused = l.mu.refusal.extra
