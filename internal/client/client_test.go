@@ -23,13 +23,13 @@ func TestIntervalsDefaultTo30Seconds(t *testing.T) {
 }
 
 func TestNewStartsNothingAndCopiesItsConfig(t *testing.T) {
-	before := runtime.NumGoroutine()
-	addrs := []string{"127.0.0.1:1"}
-	c := New(Config{NameServers: addrs})
-	addrs[0] = "changed"
-	assert.Equal(t, before, runtime.NumGoroutine())
-	assert.Equal(t, "127.0.0.1:1", c.names.list[0].addr)
-	require.NoError(t, c.Close())
+	// The client is not closed, so a goroutine that New left running would deadlock the bubble.
+	synctest.Test(t, func(t *testing.T) {
+		addrs := []string{"127.0.0.1:1"}
+		c := New(Config{NameServers: addrs})
+		addrs[0] = "changed"
+		assert.Equal(t, "127.0.0.1:1", c.names.list[0].addr)
+	})
 }
 
 func TestCloseFailsCallsInFlight(t *testing.T) {
