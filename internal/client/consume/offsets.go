@@ -2,7 +2,6 @@ package consume
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -223,16 +222,12 @@ func (cm *committer) commitTo(ctx context.Context, queues []*heldQueue) failedCo
 	return failed
 }
 
-// handoverPatience is how long an application's commit, or a new subscription, follows a change of master.
-const handoverPatience = 2 * time.Second
-
 // commitAcrossHandover is commitAll, repeated for the broker groups whose former master refuses it.
 func (cm *committer) commitAcrossHandover(ctx context.Context, queues []*heldQueue) (failed []failedCommit) {
-	until := time.Now().Add(handoverPatience)
-	for pause := time.Duration(0); len(queues) > 0; pause = 2*pause + popBackoff {
+	for retry := newHandoverRetry(); len(queues) > 0; retry.backOff() {
 		var again []*heldQueue
 		for _, u := range cm.commitAll(ctx, queues) {
-			if !errors.Is(u.err, protocol.ErrNotMaster) || !time.Now().Before(until) || node.Sleep(ctx, min(pause, time.Until(until))) != nil {
+			if !retry.wait(ctx, u.err) {
 				failed = append(failed, u)
 				continue
 			}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -64,11 +63,9 @@ func (r *recorder) record(ctx context.Context, sub subscription, routed bool) (s
 func (r *recorder) request(ctx context.Context, topic string) error {
 	_, done := r.recorded[topic]
 	isFirst := !done && r.failed[topic] == nil
-	until := time.Now().Add(handoverPatience)
-	for pause := time.Duration(0); ; pause = 2*pause + popBackoff {
+	for retry := newHandoverRetry(); ; retry.backOff() {
 		err := r.cfg.client.RecordSubscription(ctx, r.cfg.Group, topic, len(r.recorded) >= maxAwaitedRecords)
-		repeats := isFirst && errors.Is(err, protocol.ErrNotMaster) && time.Now().Before(until)
-		if !repeats || node.Sleep(ctx, min(pause, time.Until(until))) != nil {
+		if !isFirst || !retry.wait(ctx, err) {
 			return err
 		}
 	}
