@@ -121,7 +121,7 @@ func (g *diskGuard) floorsOf(state *spaceState, isSettled bool, mayMiss int64) (
 		room := l.room(state.load)
 		i := slices.IndexFunc(last.limits, func(other limit) bool { return other.ofDir == l.ofDir })
 		switch {
-		case i < 0:
+		case i < 0: // a new limit has no earlier room
 		case isSettled:
 			room = min(max(room, last.floors[i].room), room+mayMiss)
 		default:

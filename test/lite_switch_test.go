@@ -165,19 +165,40 @@ func TestWhatLiteConsumersHaveFinishedIsNoLossInTheParent(t *testing.T) {
 }
 
 // returnPastUnnamed runs a group with lite consumers after ordinary ones. A message without a lite topic arrives between them.
-func (r *remedyRig) returnPastUnnamed(group string) {
+func (r *remedyRig) returnPastUnnamed(group string) *pocketmq.Consumer {
 	lite := pocketmq.ConsumerConfig{Group: group, LiteTopics: true}
 	require.NoError(r.t, r.start(lite).Close())
 	co := r.start(pocketmq.ConsumerConfig{Group: group})
 	time.Sleep(time.Second)
 	require.NoError(r.t, co.Close())
 	require.NoError(r.t, r.send())
-	r.start(lite)
+	return r.start(lite)
+}
+
+func failoverPairIf(failsOver bool) func(*pocketmq.ClusterConfig) {
+	return func(cfg *pocketmq.ClusterConfig) {
+		if failsOver {
+			cfg.Groups = pair(0, pocketmq.BrokerConfig{})
+			withFailover(cfg)
+		}
+	}
+}
+
+// blockOffsetSaves makes broker-a fail to save its consumer offsets, until unblock is called.
+func blockOffsetSaves(t *testing.T, clusterDir string) (unblock func()) {
+	obstacle := filepath.Join(clusterDir, "broker-a-0", "config", "consumerOffset.json.tmp")
+	require.NoError(t, os.MkdirAll(filepath.Join(obstacle, "x"), 0o700))
+	return func() { require.NoError(t, os.RemoveAll(obstacle)) }
 }
 
 func TestSkipBacklogEndsWhatLiteConsumersDoNotGet(t *testing.T) {
-	type variant struct{ hasPending, losesPower bool }
-	eachInBubble(t, map[string]variant{"plain": {}, "pending": {hasPending: true}, "power failure": {losesPower: true}}, func(t *testing.T, v variant) {
+	type variant struct{ hasPending, losesPower, hasFullDisk bool }
+	eachInBubble(t, map[string]variant{
+		"plain":         {},
+		"pending":       {hasPending: true},
+		"power failure": {losesPower: true},
+		"full disk":     {hasFullDisk: true},
+	}, func(t *testing.T, v variant) {
 		r := newRemedyRig(t, nil)
 		r.start(pocketmq.ConsumerConfig{Group: "ordinary"})
 		r.returnPastUnnamed("G")
@@ -186,7 +207,9 @@ func TestSkipBacklogEndsWhatLiteConsumersDoNotGet(t *testing.T) {
 		}
 		require.ErrorContains(t, r.fill(), "Admin.SkipBacklog")
 
+		require.NoError(t, r.c.FullDisk("broker-a", 0, v.hasFullDisk))
 		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
+		require.NoError(t, r.c.FullDisk("broker-a", 0, false))
 		if v.losesPower {
 			require.NoError(t, r.c.PowerOff("broker-a", 0))
 			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
@@ -222,12 +245,7 @@ func TestAFailureKeepsTheFirstSendAfterLiteTopicsIsTurnedOff(t *testing.T) {
 		"pull": {}, "pull, slow disk": {diskDelay: 50 * time.Millisecond}, "pull, failover": {failover: true},
 		"pop": {pop: true}, "pop, slow disk": {pop: true, diskDelay: 50 * time.Millisecond}, "pop, failover": {pop: true, failover: true},
 	}, func(t *testing.T, v variant) {
-		r := newRemedyRig(t, map[string][]string{"G": {"T"}}, func(cfg *pocketmq.ClusterConfig) {
-			if v.failover {
-				cfg.Groups = pair(0, pocketmq.BrokerConfig{})
-				withFailover(cfg)
-			}
-		})
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}}, failoverPairIf(v.failover))
 		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}).Close())
 		time.Sleep(time.Minute + time.Second) // between two periodic saves
 		require.NoError(t, r.c.SlowDisk("broker-a", 0, v.diskDelay))
@@ -257,12 +275,66 @@ func TestASendWithoutALiteTopicAwaitsTheSaveOfItsReadersOffsets(t *testing.T) {
 		dir := t.TempDir()
 		r := newRemedyRig(t, map[string][]string{"G": {"T"}}, func(cfg *pocketmq.ClusterConfig) { cfg.Dir = dir })
 		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}).Close())
-		obstacle := filepath.Join(dir, "broker-a-0", "config", "consumerOffset.json.tmp")
-		require.NoError(t, os.MkdirAll(filepath.Join(obstacle, "x"), 0o700))
+		unblock := blockOffsetSaves(t, dir)
 		r.start(pocketmq.ConsumerConfig{Group: "G"})
 		time.Sleep(time.Second)
 		require.ErrorContains(t, r.send(), "consumer offsets")
-		require.NoError(t, os.RemoveAll(obstacle))
+		unblock()
 		require.NoError(t, r.send())
+	})
+}
+
+func TestABindingAwaitsTheSaveOfTheRemainingReadersOffsets(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir := t.TempDir()
+		r := newRemedyRig(t, map[string][]string{"G": {"T"}, "H": {"T"}}, func(cfg *pocketmq.ClusterConfig) { cfg.Dir = dir })
+		require.NoError(t, r.start(pocketmq.ConsumerConfig{Group: "G", LiteTopics: true}).Close())
+		require.NoError(t, r.send()) // only H keeps it
+		unblock := blockOffsetSaves(t, dir)
+		neverFinishes := func(ctx context.Context, _ []*pocketmq.MessageExt) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: neverFinishes})
+		time.Sleep(time.Second)
+		binding := pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "T", Wildcard: true}}
+		require.ErrorContains(t, r.c.Admin().UpdateGroup(t.Context(), "H", binding), "consumer offsets")
+		unblock()
+		require.NoError(t, r.c.Admin().UpdateGroup(t.Context(), "H", binding))
+
+		require.NoError(t, r.c.PowerOff("broker-a", 0))
+		_ = co.Close() // its broker is down
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		time.Sleep(time.Minute)
+		require.Contains(t, r.c.Master("broker-a").Status().Kept, pocketmq.KeptMessages{Group: "G", Topic: "T", Messages: 1})
+	})
+}
+
+func TestWhatSkipBacklogEndsForALiteGroupOutlastsAFailure(t *testing.T) {
+	type variant struct{ failsOver, failsToSave bool }
+	eachInBubble(t, map[string]variant{
+		"restart": {}, "failover": {failsOver: true}, "repeated after a failed save": {failsToSave: true},
+	}, func(t *testing.T, v variant) {
+		dir := t.TempDir()
+		r := newRemedyRig(t, nil, failoverPairIf(v.failsOver), func(cfg *pocketmq.ClusterConfig) { cfg.Dir = dir })
+		r.start(pocketmq.ConsumerConfig{Group: "ordinary"})
+		co := r.returnPastUnnamed("G")
+		time.Sleep(time.Minute + time.Second) // between two periodic saves
+		if v.failsToSave {
+			unblock := blockOffsetSaves(t, dir)
+			require.ErrorContains(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"), "consumer offsets")
+			unblock()
+		}
+		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
+
+		require.NoError(t, r.c.PowerOff("broker-a", 0))
+		_ = co.Close() // a running lite consumer would have the next master delete the offsets again
+		if !v.failsOver {
+			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		}
+		time.Sleep(time.Minute)
+		require.NoError(t, r.send())
+		time.Sleep(time.Minute)
+		require.Empty(t, r.c.Master("broker-a").Status().Kept)
 	})
 }

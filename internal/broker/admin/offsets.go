@@ -32,7 +32,8 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		return nil, err
 	}
 	backwardOnly := q.BackwardOnly && q.Offset == nil && !h.Env.Policy.AlwaysForceReset // Java never sets isForce with an offset
-	if skipsAll := q.Time.IsZero() && q.QueueID < 0 && q.Offset == nil && !backwardOnly; skipsAll {
+	skipsAll := q.Time.IsZero() && q.QueueID < 0 && q.Offset == nil && !backwardOnly
+	if skipsAll {
 		if err := h.SkipParent(ctx, q.Group, q.Topic); err != nil {
 			return nil, err
 		}

@@ -41,7 +41,8 @@ func (s *Service) SkipParent(ctx context.Context, group, parent string) error {
 		return nil
 	}
 	defer s.leavers.add(group, parent)()
-	if isLastReader := s.skipsUnnamed(parent, s.leavers.of(parent)...); isLastReader {
+	isLastReader := s.skipsUnnamed(parent, s.leavers.of(parent)...)
+	if isLastReader {
 		if err := s.Replica.AwaitDispatched(ctx); err != nil {
 			return err
 		}
