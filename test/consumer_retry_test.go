@@ -329,9 +329,6 @@ func TestSendThatReplacesASendBackCreatesADeadLetterAtOnce(t *testing.T) {
 	} {
 		for _, killed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s killed=%v", name, killed), func(t *testing.T) {
-				if killed {
-					ofMemory(t, "over frames the queue may be given up first: its message is redelivered when the broker is back")
-				}
 				bubble(t, func(t *testing.T) {
 					c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
 					p := producer(t, c, pocketmq.ProducerConfig{})
@@ -342,6 +339,9 @@ func TestSendThatReplacesASendBackCreatesADeadLetterAtOnce(t *testing.T) {
 					consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), MaxReconsume: tc.max,
 						Handler: in.failing("c", func(m *pocketmq.MessageExt) error {
 							if killed && m.ReconsumeTimes == 0 {
+								time.Sleep(time.Millisecond) // virtual time advances only after the producer has its response
+								// A consumer that saw the new route would give up the queue, and leave the message to its broker.
+								c.Inject(pocketmq.Fault{Code: protocol.CodeGetRoute, Topic: "T", Delay: time.Second})
 								if err := c.Kill("broker-a", 0); err != nil {
 									return err
 								}
