@@ -392,7 +392,7 @@ func (a *appender) idleLocked() chan struct{} {
 	return a.mu.idle
 }
 
-// awaitLeaders waits until no appender is the leader. Appends are refused, so each leader
+// awaitLeaders waits until no appender is the leader. While appends are refused, each leader
 // returns at once and no new one starts.
 func (a *appender) awaitLeaders(stop <-chan struct{}) error {
 	a.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -74,6 +75,37 @@ func TestKeysCountIfTheyAreWrittenDuringAMeasurement(t *testing.T) {
 			require.Less(t, d.index.Size().Unwritten, indexBytes/4)
 		})
 		assert.Less(t, d.guard.ledger.room(), before-indexBytes)
+	})
+}
+
+func TestAWriteInFlightDoesNotMakeEarlierAppendsCountTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isSlow atomic.Bool
+		d := newLogDisk(t, func(c *Config) {
+			c.ReplicateInReserve = false
+			c.Written = func(int64) { // delays the next write, but no measurement
+				if isSlow.Swap(false) {
+					time.Sleep(time.Millisecond)
+				}
+			}
+		})
+		d.leave(1324) // 556 KiB more than a burst must leave
+		resume := make(chan struct{})
+		d.probing.Store(&resume)
+		d.runJanitor() // its measurement waits, so the ledger sums up the next two appends
+		isSlow.Store(true)
+		results := make(chan error, 2)
+		for _, kib := range []int{200, 1} {
+			go func() { results <- d.try("a", kib, AppendOptions{}) }()
+			synctest.Wait()
+		}
+		close(resume)
+		synctest.Wait()
+		d.runJanitor() // this measurement sees the first append, but not the second
+
+		assert.NoError(t, d.try("a", 250, AppendOptions{}))
+		assert.NoError(t, <-results)
+		assert.NoError(t, <-results)
 	})
 }
 
