@@ -357,7 +357,8 @@ func TestCompactOutlastsTheAdminTimeoutAndTheIdleLimit(t *testing.T) {
 
 func TestCompactionFreesAFullDisk(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		const capacity, reserve = 100 << 10, 16 << 10
+		// Below 128 KiB the store would lend its file "reserve", which this simulated disk does not count.
+		const capacity, minFree = 1200 << 10, 192 << 10
 		free := func(dir string) (int64, error) {
 			left := int64(capacity)
 			files, err := filepath.Glob(filepath.Join(dir, "commitlog", "0*", "*"))
@@ -368,10 +369,10 @@ func TestCompactionFreesAFullDisk(t *testing.T) {
 			}
 			return left, err
 		}
-		c := compactedCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, 0, pocketmq.BrokerConfig{MinFreeBytes: reserve, FreeBytes: free})
+		c := compactedCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, 0, pocketmq.BrokerConfig{MinFreeBytes: minFree, FreeBytes: free})
 		sendUpdates(t, c, "cold=1")
 		for range 10 {
-			sendUpdates(t, c, slices.Repeat([]string{"hot=" + strings.Repeat("x", 3000)}, 8)...)
+			sendUpdates(t, c, slices.Repeat([]string{"hot=" + strings.Repeat("x", 3000)}, 96)...)
 			time.Sleep(30 * time.Second)
 		}
 		assert.Equal(t, "0:cold=1", updatesAt(t, c, 0)[0])
