@@ -30,11 +30,12 @@ type step struct {
 
 // runsAlone reports whether a scenario changes a topic and reads its route. Apache's name server
 // misses such a change if a concurrent registration has already brought its data version.
+// PocketMQ's removes the route of a deleted topic if another scenario causes a full registration.
 func (s scenario) runsAlone() bool {
 	has := func(verbs ...string) bool {
 		return slices.ContainsFunc(s.steps, func(s step) bool { return slices.Contains(verbs, s.verb) })
 	}
-	return has("topic", "deleteroute") && has("route", "assignment")
+	return has("topic", "deletetopic", "deleteroute") && has("route", "assignment")
 }
 
 // scenarios fails if two have the same name or the same steps.
