@@ -84,7 +84,14 @@ func fixtureKinds() []fixtureKind {
 			if ending != "backup" && !group.Config.Failover {
 				kinds = append(kinds,
 					fixtureKind{name + "-deferred-" + ending, 5, group, endedBy(writeDeferred, end), verifyDeferred},
-					fixtureKind{name + "-outage-" + ending, 5, pocketmq.BrokerGroup{Name: group.Name}, writeOutage(end), verifyOutage})
+					fixtureKind{name + "-outage-" + ending, 5, pocketmq.BrokerGroup{Name: group.Name}, writeOutage(end), verifyOutage},
+					fixtureKind{name + "-orphans-" + ending, 6, group, endedBy(writeOrphans, end), verifyOrphans})
+				for outcome, request := range fixtureSendBacks() {
+					kinds = append(kinds, fixtureKind{
+						name + "-replacement-" + outcome + "-" + ending, 6, pocketmq.BrokerGroup{Name: group.Name},
+						writeReplacement(request, end), verifyReplacement(request),
+					})
+				}
 			}
 			group.Config.Retention = movedRetention
 			if !group.Config.Failover {
@@ -98,7 +105,9 @@ func fixtureKinds() []fixtureKind {
 			if ending != "backup" {
 				subscriptions := withContents(writeSubscriptions, subscribedTopics, []string{"billing", "mover"}, end)
 				deadLetters := withContents(writeTwice(writeDeadLetters), []string{"%DLQ%workers"}, nil, end)
+				carried := withContents(writeTwice(writeCarried), []string{"chat"}, nil, end)
 				kinds = append(kinds,
+					fixtureKind{name + "-carried-" + ending, 6, keeping, carried, verifyCarried},
 					fixtureKind{name + "-deadletters-" + ending, 5, keeping, deadLetters, verifyDeadLetters},
 					fixtureKind{name + "-subscriptions-" + ending, 4, keeping, subscriptions, verifySubscriptions},
 					fixtureKind{name + "-restored-" + ending, 4, group, withContents(writeRestored, []string{"orders"}, nil, end), verifyRestored})
