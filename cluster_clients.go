@@ -21,15 +21,20 @@ type clusterClient struct {
 	client   func() *client.Client // nil for a service
 }
 
-func (cl clusterClient) addNameServer(addr string) {
-	if cl.client != nil {
+// addNameServers gives a client name servers of the cluster, unless it uses those of another cluster.
+func (c *Cluster) addNameServers(cl clusterClient, addrs ...string) {
+	if cl.client == nil || !slices.ContainsFunc(c.NameServerAddrs(), cl.client().HasNameServer) {
+		return
+	}
+	for _, addr := range addrs {
 		cl.client().AddNameServer(addr)
 	}
 }
 
 // StartProducer starts a producer of this cluster; it is closed with the
 // cluster. NameServers, Transport, Timings and Logger are filled in where they
-// are not set.
+// are not set. If NameServers lists a name server of this cluster, the producer also
+// uses the cluster's other ones. Otherwise it uses only those listed.
 func (c *Cluster) StartProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
 	cl, err := newProducer(cfg, c.wire.events)
@@ -118,9 +123,7 @@ func startClient[T interface{ Start(context.Context) error }](ctx context.Contex
 		c.clients = slices.DeleteFunc(c.clients, func(o clusterClient) bool { return o.life.State() == node.Closed })
 		c.clients = append(c.clients, cl)
 		c.mu.Unlock()
-		for _, addr := range c.NameServerAddrs() { // those added while it started
-			cl.addNameServer(addr)
-		}
+		c.addNameServers(cl, c.NameServerAddrs()...) // some may have been added while it started
 		return public, nil
 	}
 	c.mu.Unlock()

@@ -111,7 +111,7 @@ func (c *Cluster) publishNameServer(s *NameServer) {
 	s.run.Load().Ready()
 	for _, cl := range c.startedClients() {
 		if cl.life.Check() == nil {
-			cl.addNameServer(s.Addr())
+			c.addNameServers(cl, s.Addr())
 		}
 	}
 	c.admin.impl.Client().AddNameServer(s.Addr())

@@ -146,6 +146,13 @@ func (c *Client) Close() error {
 // AddNameServer adds a name server. A known one is not added again, but its back-off ends.
 func (c *Client) AddNameServer(addr string) { c.names.add(addr) }
 
+// HasNameServer reports whether the client uses the name server at addr.
+func (c *Client) HasNameServer(addr string) bool {
+	c.names.mu.Lock()
+	defer c.names.mu.Unlock()
+	return slices.ContainsFunc(c.names.list, func(s *nameServer) bool { return s.addr == addr })
+}
+
 // Node returns the name under which the client dials.
 func (c *Client) Node() string { return c.cfg.Node }
 
