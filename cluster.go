@@ -189,6 +189,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 	return c.do(ctx, func(ctx context.Context) error {
 		c.wire.events = newEmitter(c.cfg.OnEvent)
 		c.wire.faults = &inject.Faults{}
+		c.announce(true)
 		c.wire.watch = &node.Watch{}
 		for i := range c.cfg.NameServers {
 			addr := entryOr(c.cfg.NameServerAddrs, int64(i), "")
@@ -438,6 +439,7 @@ func (c *Cluster) closeClients() error {
 
 func (c *Cluster) closeAll() error {
 	c.cancel()
+	c.announce(false)
 	c.wire.chaos.Stop()
 	c.wire.locks.Keep()
 	c.mu.Lock()

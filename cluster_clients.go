@@ -37,7 +37,7 @@ func (c *Cluster) addNameServers(cl clusterClient, addrs ...string) {
 // uses the cluster's other ones. Otherwise it uses only those listed.
 func (c *Cluster) StartProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	cl, err := newProducer(cfg, c.wire.events)
+	cl, err := newProducer(cfg, c.wire.events, &c.wire)
 	if err != nil {
 		return nil, err
 	}

@@ -47,7 +47,7 @@ type Timings struct {
 	FlushInterval time.Duration // AsyncFlush: fsync this often [500 ms] (flushIntervalCommitLog)
 	FlushTimeout  time.Duration // SyncFlush: wait this long for the fsync [5 s] (syncFlushTimeout)
 
-	// ReplicationTimeout: with SyncReplication, wait this long for slaves, but at most 9/10 of the attempt's remaining time (0.9 s with producer defaults).
+	// ReplicationTimeout: with SyncReplication, wait this long for slaves, but at most 9/10 of the attempt's remaining time; see Producer.
 	ReplicationTimeout time.Duration // [3 s] (slaveTimeout)
 	HAHeartbeat        time.Duration // between heartbeats of master and slave [5 s] (haSendHeartbeatInterval)
 	HAHousekeeping     time.Duration // a replication connection is closed after this long without input; more than HAHeartbeat [20 s] (haHousekeepingInterval)

@@ -21,15 +21,22 @@ import (
 //
 // SendTo, SendSelect and messages with a ShardingKey retry the same queue. Other sends
 // retry on another broker. A send with an unknown outcome is also retried, so a message
-// may be stored twice. Both copies have the same MsgID. Without AttemptTimeout, an attempt
-// at a RocketMQ broker may use all the remaining time if no other broker could be tried.
+// may be stored twice. Both copies have the same MsgID.
+//
+// Without AttemptTimeout, an attempt waits for a slow broker until SendTimeout ends. It ends
+// earlier only if a retry can do better:
+//
+//   - If the send may go to another broker group, which it has not tried and which is not known to
+//     be down, the attempt gets the remaining time divided by the remaining attempts. So it does
+//     while an injected fault may lose it, if the Cluster has started the producer or shares its Transport.
+//   - An attempt at an unresponsive broker ends when that is no longer the master.
 type Producer struct{ impl produce.Producer }
 
 // NewProducer validates cfg and starts nothing. ErrInvalidConfig lists all violations.
 // An illegal group also matches ErrIllegalName.
-func NewProducer(cfg ProducerConfig) (*Producer, error) { return newProducer(cfg, nil) }
+func NewProducer(cfg ProducerConfig) (*Producer, error) { return newProducer(cfg, nil, nil) }
 
-func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
+func newProducer(cfg ProducerConfig, events *emitter, cluster *wiring) (*Producer, error) {
 	var electionWait time.Duration
 	if t := cfg.Timings.withDefaults(); cfg.SendTimeout == 0 {
 		electionWait = min(t.LeaseExpire+2*t.LeaseRenew, maxInterval)
@@ -46,6 +53,7 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
 		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
 		DisableBatching: cfg.DisableBatching, Sharing: sharingOver(cfg.Transport), ElectionWait: electionWait,
+		InjectedLoss:     injectedLoss(cfg.Transport, id.ID, cluster),
 		RotateEach:       !overWire(cfg.Transport) && clusterwait.InBubble(), // tests in virtual time count the messages of each queue
 		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID, cfg.Namespace),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time, failure error) {

@@ -39,7 +39,7 @@ type ProducerConfig struct {
 	Namespace   string          // prefix of topics and groups at the servers, "<Namespace>%<name>"; calls and results omit it (namespace)
 
 	SendTimeout        time.Duration // for a send including all attempts [3 s, and 7 s more during an election; see Send] (sendMsgTimeout)
-	AttemptTimeout     time.Duration // for one attempt; 0 = remaining time / remaining attempts (sendMsgMaxTimeoutPerRequest)
+	AttemptTimeout     time.Duration // for one attempt; 0 = it ends early only if another broker can do better; see Producer (sendMsgMaxTimeoutPerRequest)
 	Retries            int           // attempts after the first [2], at most 100; NoRetries = none; see Send for failovers (retryTimesWhenSendFailed)
 	CompressOver       int           // bodies of at least this many bytes are compressed [4096]; -1 = never (compressMsgBodyOverHowmuch)
 	Compression        Compression   // [Zlib] (compressType)

@@ -113,7 +113,7 @@ func TestSyncReplicationWaitsForASlave(t *testing.T) {
 		r, err = hasty.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
 		require.ErrorIs(t, err, pocketmq.ErrFlushSlaveTimeout)
 		assert.Equal(t, int64(3), r.QueueOffset)
-		assert.Equal(t, 900*time.Millisecond, time.Since(begun))
+		assert.Equal(t, 2700*time.Millisecond, time.Since(begun))
 
 		// A NoWait send does not wait.
 		begun = time.Now()

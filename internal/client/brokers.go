@@ -68,10 +68,6 @@ func (c *Client) Current(addr string, conn protocol.Conn) bool {
 	return ok && held == conn && alive(held)
 }
 
-// Lost closes conn after a transport error. If conn is still the session with addr, the next use
-// dials again. A nil conn is ignored.
-func (c *Client) Lost(addr string, conn protocol.Conn) { c.brokers.drop(addr, conn) }
-
 // noteDial tracks the brokers that MemberAddr avoids.
 func (c *Client) noteDial(addr string, err error) {
 	switch {
@@ -105,6 +101,9 @@ func (c *Client) dialBroker(ctx context.Context, addr string) (_ *session, err e
 		return nil, err
 	}
 	conn := &session{Conn: protocol.FromBrokerConn(typed), owner: to}
+	if c.cfg.FollowsMasters {
+		conn.watch = &stallWatch{c: c, addr: addr, session: conn}
+	}
 	data := c.heartbeatData()
 	if data == nil {
 		return conn, nil
@@ -140,7 +139,7 @@ func (c *Client) heartbeatData() *protocol.HeartbeatRequest {
 
 // HeartbeatAll heartbeats the brokers of all routes at the same time: masters only, when the client
 // has only producer groups, slaves too when it has consumers. It returns when each has responded or
-// failed, in at most 3 s. A broker that does not respond loses its session; the error names each
+// failed, in at most 3 s. A broker that does not respond loses its session, as by Lost; the error names each
 // that failed. Without heartbeat data nothing is done. Java: sendHeartbeatToAllBrokerWithLock.
 func (c *Client) HeartbeatAll(ctx context.Context) error {
 	data := c.heartbeatData()

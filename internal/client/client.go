@@ -29,6 +29,9 @@ type Config struct {
 	// PeerFor replaces Peer for a client that needs the calling broker's address.
 	PeerFor func(addr string) protocol.Handler
 
+	// FollowsMasters ends the calls to an unresponsive broker once its group has another master, or none.
+	FollowsMasters bool
+
 	// RouteRefresh is how often the loop refreshes every route in use (Java: pollNameServerInterval),
 	// Heartbeat how often it heartbeats the brokers (Java: heartbeatBrokerInterval). 0 = 30 s.
 	RouteRefresh, Heartbeat time.Duration

@@ -16,6 +16,10 @@ type session struct {
 	denial  error       // of the first heartbeat, if RefusesHeartbeat; else nil
 	retired atomic.Bool // the address has another owner now
 	left    atomic.Bool // unregistered at a broker that serves abandoned requests
+
+	calls   atomic.Int64                       // in flight; see Handle
+	drained atomic.Pointer[context.CancelFunc] // set by Lost; called when calls is 0
+	watch   *stallWatch                        // nil without Config.FollowsMasters
 }
 
 // ServesAbandoned reports whether the broker is known to carry out a request whose caller
@@ -105,6 +109,12 @@ func (p *pool) drop(addr string, conn protocol.Conn) {
 	if conn == nil {
 		return
 	}
+	p.forget(addr, conn)
+	_ = conn.Close() // It is dropped because it has already failed.
+}
+
+// forget makes the next use of addr dial again, if conn is still its session.
+func (p *pool) forget(addr string, conn protocol.Conn) {
 	if held, ok := p.conns.get(addr); ok && held == conn {
 		p.conns.change(func(m map[string]protocol.Conn) bool {
 			if m[addr] != conn {
@@ -114,7 +124,6 @@ func (p *pool) drop(addr string, conn protocol.Conn) {
 			return true
 		})
 	}
-	_ = conn.Close() // It is dropped because it has already failed.
 }
 
 // close closes all sessions; no more are kept.

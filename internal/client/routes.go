@@ -148,6 +148,12 @@ func (c *Client) MasterAddr(brokerName string) (addr string, ok bool) {
 	return addr, ok
 }
 
+// MasterIsDown reports whether the last dial of a broker group's master has failed recently. It does not block.
+func (c *Client) MasterIsDown(brokerName string) bool {
+	addr, _ := c.MasterAddr(brokerName)
+	return c.isUnresponsive(addr)
+}
+
 // TopicOn returns a topic that a known route has on a broker group, the first by
 // name; false when there is none. It does not block.
 func (c *Client) TopicOn(brokerName string) (topic string, ok bool) {

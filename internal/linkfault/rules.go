@@ -27,6 +27,8 @@ type Rules struct {
 	net     Network
 	set     atomic.Pointer[Set]
 	targets faulttarget.Tracker
+
+	clusters atomic.Pointer[[]Cluster] // replaced with the network's lock held
 }
 
 // NewRules returns an empty set of rules for n.
@@ -157,6 +159,14 @@ func (s *Set) Between(caller, server faulttarget.Node) (l Link) {
 		}
 	}
 	return l
+}
+
+// Silences reports whether a rule may lose traffic from or to a node.
+func (s *Set) Silences(n faulttarget.Node) bool {
+	return s != nil && slices.ContainsFunc(s.rules, func(r rule) bool {
+		silent := r.kind == drop || r.kind == cutOneWay
+		return silent && (n.Is(r.a) || n.Is(r.b))
+	})
 }
 
 // joins reports whether from matches the caller and to the server. "*" does not

@@ -69,6 +69,7 @@ var goroutineOwners = map[string]string{
 	"internal/client/produce/shared_requests.go":   "one per shared request: Producer.Close waits for them",
 	"internal/client/produce/pipeline.go":          "one per lane of asynchronous sends: Producer.Close waits for them",
 	"internal/client/client.go":                    "the loop of a client: its Close joins it",
+	"internal/client/lost.go":                      "closes a replaced session after its calls: the client's Close joins it",
 	"internal/client/flight.go":                    "a shared call outlives the caller that began it: the client's Close joins it",
 	"store/append_group_commit.go":                 "a leader that replaces callers who left: Close, Kill and Discard join it",
 	"internal/client/consume/offsets.go":           "one commit per broker: joined before the function returns",

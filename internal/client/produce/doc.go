@@ -5,8 +5,8 @@
 //
 //   - A producer reloads the route of the template topic TBW102 for each unknown topic, so
 //     that a sharding key selects the queue that it will keep.
-//   - RocketMQ's broker still serves an abandoned send. An attempt there therefore uses all the
-//     remaining time if no other broker could be tried.
+//   - A broker may still store an abandoned send. An attempt therefore uses all the remaining
+//     time unless another broker group could be tried, or the broker stops being the master.
 //   - Asynchronous sends wait in one lane per queue, which has one request in flight. A
 //     sharding key stays in its lane while it has unfinished messages, and moves with all of
 //     them between two requests. A lane continues on a new goroutine before it runs

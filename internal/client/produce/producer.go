@@ -24,7 +24,7 @@ type Config struct {
 
 	SendTimeout        time.Duration
 	ElectionWait       time.Duration // added to SendTimeout while a broker group with failover has no master
-	AttemptTimeout     time.Duration // 0 = an equal share of the remaining time
+	AttemptTimeout     time.Duration // 0 = see attemptEnd
 	Retries            int           // -1 = none
 	CompressOver       int           // bytes; -1 = never
 	Compression        message.Compression
@@ -39,6 +39,9 @@ type Config struct {
 
 	Intercept        Interceptor // nil = none
 	CheckTransaction func(context.Context, *message.Ext) (protocol.TransactionState, error)
+
+	// InjectedLoss reports whether an injected fault may lose a request, or delay it by left or more; nil = never.
+	InjectedLoss func(q protocol.Info, left time.Duration) bool
 
 	// OnAvoided reports that the producer begins to avoid a broker. It must not block.
 	OnAvoided func(broker string, latency time.Duration, until time.Time, failure error)
@@ -109,6 +112,7 @@ func (p *Producer) Init(cfg Config) {
 		cfg.Client.HeartbeatData = func() *protocol.HeartbeatRequest { return beat }
 		cfg.Client.PeerFor = func(addr string) protocol.Handler { return peer{p, addr} }
 	}
+	cfg.Client.FollowsMasters = true
 	p.requests.prefix = rand.Text() + "-"
 	p.cfg, p.log = cfg, cfg.Client.Logger
 	p.window = newWindow(cfg.MaxInFlight, cfg.MaxInFlightBytes)

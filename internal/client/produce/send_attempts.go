@@ -165,7 +165,7 @@ func (d *delivery) retryQueues() []message.Queue {
 	return queues
 }
 
-// attempt sends once, within AttemptTimeout or its share of the remaining time.
+// attempt sends once; see attemptEnd for its time.
 func (d *delivery) attempt() (*Result, error) {
 	p := d.p
 	if d.usedAttempts > d.retries {
@@ -180,14 +180,11 @@ func (d *delivery) attempt() (*Result, error) {
 	if len(d.tried) > 0 {
 		try = new(deadline.Context)
 	}
-	limit := p.cfg.AttemptTimeout
-	if limit == 0 {
-		limit = d.left(now) / time.Duration(d.attempts-d.usedAttempts)
-	}
-	try.Set(d.out.budget, now.Add(limit))
+	end, early := d.attemptEnd(now)
+	try.Set(d.out.budget, end)
 	defer try.End()
 	d.master, _ = p.client.MasterAddr(d.queue.BrokerName)
-	res, err := d.sendOnce(try)
+	res, err := d.sendOnce(try, early)
 	p.report(d.ctx, d.out, d.queue.BrokerName, res != nil, err, now)
 	return res, err
 }
@@ -354,19 +351,29 @@ func except(queues []message.Queue, brokers []string) []message.Queue {
 	return slices.DeleteFunc(slices.Clone(queues), func(q message.Queue) bool { return slices.Contains(brokers, q.BrokerName) })
 }
 
-// oneBroker reports whether all queues are on one broker group.
+// oneBroker reports whether all queues, which are sorted, are on one broker group.
 func oneBroker(queues []message.Queue) bool {
-	return len(queues) > 0 && !slices.ContainsFunc(queues, func(q message.Queue) bool { return q.BrokerName != queues[0].BrokerName })
+	return len(queues) > 0 && queues[0].BrokerName == queues[len(queues)-1].BrokerName
 }
 
-// sendOnce sends to the master of the queue's broker group. ctx is the attempt's.
-func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
+// sendOnce sends to the master of the queue's broker group. ctx is the attempt's. Unless that
+// ends early, the timeout of a dial does not end the attempt either.
+func (d *delivery) sendOnce(ctx context.Context, early bool) (_ *Result, err error) {
 	p := d.p
 	out := d.out
 	queue := d.queue
 	addr := d.master
 	if addr == "" {
 		return nil, fmt.Errorf("broker %s has %w", queue.BrokerName, client.ErrNoMaster)
+	}
+	var conn protocol.Conn
+	if early {
+		conn, err = p.client.Broker(ctx, addr)
+	} else {
+		conn, err = p.client.AwaitMaster(ctx, queue.BrokerName, addr)
+	}
+	if err != nil {
+		return nil, err
 	}
 	out.req.QueueID = queue.QueueID
 	if out.timer {
@@ -380,12 +387,8 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 			return nil, err
 		}
 	}
-	conn, err := p.client.Broker(ctx, addr)
-	if err != nil {
-		return nil, err
-	}
-	if p.cfg.AttemptTimeout == 0 && d.waitsToTheEnd(conn) {
-		ctx = out.budget // the attempt's share limits only the dial
+	if p.cfg.AttemptTimeout == 0 && out.transactional() {
+		ctx = out.budget // it is not retried once it has left
 	}
 	var resp *protocol.SendMessageResponse
 	switch {
@@ -408,24 +411,4 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 		of: out,
 	}
 	return &out.result, err
-}
-
-// waitsToTheEnd reports whether the attempt may use all the remaining time, because a
-// retry after a timeout would only add a copy. A transaction is not retried then. A
-// RocketMQ broker still serves the abandoned request, so only another broker can help.
-func (d *delivery) waitsToTheEnd(conn protocol.Conn) bool {
-	if d.out.transactional() {
-		return true
-	}
-	if s, ok := conn.(interface{ ServesAbandoned() bool }); !ok || !s.ServesAbandoned() {
-		return false
-	}
-	return d.out.target.fixed() || !slices.ContainsFunc(d.route, func(q message.Queue) bool {
-		return q.BrokerName != d.queue.BrokerName && !d.mayHave(q.BrokerName)
-	})
-}
-
-// mayHave reports whether an earlier attempt at a broker group got no response.
-func (d *delivery) mayHave(broker string) bool {
-	return slices.ContainsFunc(d.tried, func(a attempt) bool { return a.broker == broker && errors.Is(a.err, protocol.ErrUnknownOutcome) })
 }

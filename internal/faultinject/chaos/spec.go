@@ -97,6 +97,9 @@ func Parse(text string) (Spec, error) {
 // On reports whether s injects faults.
 func (s Spec) On() bool { return s.kinds != 0 }
 
+// WithholdsResponses reports whether a send may get no response at all.
+func (s Spec) WithholdsResponses() bool { return s.named && s.kinds.has(lostResponse) }
+
 // String returns the text that Parse turns into s.
 func (s Spec) String() string {
 	switch {

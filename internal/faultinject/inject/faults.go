@@ -147,6 +147,14 @@ func (s *Faults) SelectsCode(code protocol.Code) bool {
 	return s.anyActive(func(f *Fault) bool { return selects(f.Code, code) })
 }
 
+// Loses reports whether a fault at some server may lose a request or its response, or delay it by limit or more.
+func (s *Faults) Loses(caller string, q protocol.Info, limit time.Duration) bool {
+	return s.anyActive(func(f *Fault) bool {
+		dropped := f.Err == nil && (f.Drop || f.DropReply)
+		return (dropped || f.Delay >= limit) && f.selectsRequest(caller, q)
+	})
+}
+
 func (s *Faults) anyActive(is func(*Fault) bool) bool {
 	return s != nil && slices.ContainsFunc(s.handles(), func(h *Handle) bool {
 		h.mu.Lock()
@@ -156,7 +164,11 @@ func (s *Faults) anyActive(is func(*Fault) bool) bool {
 }
 
 func (f *Fault) selects(server, caller string, q protocol.Info) bool {
-	return selects(f.Code, q.Code) && selectsNode(f.Node, server) && selectsNode(f.From, caller) && selects(f.Topic, q.Topic) && selects(f.Group, q.Group)
+	return selectsNode(f.Node, server) && f.selectsRequest(caller, q)
+}
+
+func (f *Fault) selectsRequest(caller string, q protocol.Info) bool {
+	return selects(f.Code, q.Code) && selectsNode(f.From, caller) && selects(f.Topic, q.Topic) && selects(f.Group, q.Group)
 }
 
 // selects reports whether a selector is unset or equals v.
