@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
+	"github.com/pocketmq/pocketmq/internal/text/size"
 )
 
 // The disk guard measures the free space and refuses appends before the disk is full, because a full disk affects
@@ -30,15 +31,15 @@ type DiskFullError struct {
 
 func (e *DiskFullError) Error() string {
 	if e.Oversized {
-		return fmt.Sprintf("store: %v: the batch is too large for %s: it needs %d KiB free; raise Config.MaxBytes or use a larger disk",
-			ErrDiskFull, e.Dir, e.Min>>10)
+		return fmt.Sprintf("store: %v: the batch is too large for %s: it needs %s free; raise Config.MaxBytes or use a larger disk",
+			ErrDiskFull, e.Dir, size.MiB(e.Min))
 	}
 	if e.Max > 0 {
-		return fmt.Sprintf("store: %v: %s takes %d of at most %d KiB (Config.MaxBytes), and %d KiB must stay free; reads continue",
-			ErrDiskFull, e.Dir, e.Used>>10, e.Max>>10, e.Min>>10)
+		return fmt.Sprintf("store: %v: %s takes %s of %s (Config.MaxBytes), and %s must stay free; free messages, or raise the limit",
+			ErrDiskFull, e.Dir, size.MiB(e.Used), size.MiB(e.Max), size.MiB(e.Min))
 	}
-	return fmt.Sprintf("store: %v: %d MiB free on %s, minimum %d MiB (Config.MinFreeBytes); reads continue; free disk space, and appends resume automatically",
-		ErrDiskFull, e.Free>>20, e.Dir, e.Min>>20)
+	return fmt.Sprintf("store: %v: %s free on %s, minimum %s (Config.MinFreeBytes); free disk space, and appends resume automatically",
+		ErrDiskFull, size.MiB(e.Free), e.Dir, size.MiB(e.Min))
 }
 
 // Is reports whether target is [ErrDiskFull].

@@ -268,8 +268,11 @@ func (rt *retention) trim(file *commitlog.File, why DeletionReason) error {
 		logAt = rt.cfg.Logger.Warn
 	}
 	text := "store: deleted old commit-log files and their messages"
-	if why == DeletedForCompaction {
+	switch {
+	case why == DeletedForCompaction:
 		text = "store: deleted compacted commit-log files"
+	case rt.cfg.keeps():
+		text = "store: deleted old commit-log files; kept messages are not affected"
 	}
 	logAt(text, "dir", rt.cfg.Dir, "reason", d.Reason, "files", d.Files, "from", d.First, "to", d.Last)
 	if rt.cfg.Deleted != nil && why != DeletedForCompaction {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/text/risk"
+	"github.com/pocketmq/pocketmq/internal/text/size"
 )
 
 // The disk guard turns each measurement into a state of the ledger, and into work for retention and the cleaner.
@@ -90,13 +91,13 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 
 // worstLoad returns the load if the whole log is live.
 func (g *diskGuard) worstLoad(d demands) load {
-	size, records := g.log.Size(), g.log.Written()-g.log.First()+1
-	largest := min(size, maxLargestRecord)
-	worst := load{live: size, debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), step: largest, largest: largest}
+	bytes, records := g.log.Size(), g.log.Written()-g.log.First()+1
+	largest := min(bytes, maxLargestRecord)
+	worst := load{live: bytes, debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), step: largest, largest: largest}
 	index := g.index.Size()
 	worst.debt += index.Unwritten
 	if g.queues.Light() > 0 || d.fanOut > 0 {
-		worst.debt += max(d.fanOut, 1) * (size + size/4 + index.Total + 2*worst.debt)
+		worst.debt += max(d.fanOut, 1) * (bytes + bytes/4 + index.Total + 2*worst.debt)
 	}
 	worst.debt += int64(g.queues.Light()) * unknownReaders * consumerBytes(unknownNameLength)
 	if g.cfg.keeps() { // for Rule.PendingBytes
@@ -241,11 +242,15 @@ func (g *diskGuard) setFull(full *DiskFullError) {
 		return
 	}
 	g.health.refusalChanged()
-	if full != nil {
-		g.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed", "dir", g.cfg.Dir, "free", full.Free, "min", full.Min,
-			risk.Stalled())
-	} else {
-		g.cfg.Logger.Info("store: enough disk space is free; appends resume", "dir", g.cfg.Dir, "free", g.free.Load())
+	switch {
+	case full == nil:
+		g.cfg.Logger.Info("store: enough space is free; appends resume", "dir", g.cfg.Dir, "free", size.MiB(g.free.Load()))
+	case full.Max > 0:
+		g.cfg.Logger.Error("store: the directory has reached MaxBytes; appends are refused until messages are freed or the limit is raised",
+			"dir", g.cfg.Dir, "used", size.MiB(full.Used), "reserved", size.MiB(full.Min), "limit", size.MiB(full.Max), risk.Stalled())
+	default:
+		g.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed",
+			"dir", g.cfg.Dir, "free", size.MiB(full.Free), "min", size.MiB(full.Min), risk.Stalled())
 	}
 	if g.cfg.Full != nil && (full != nil || g.health.err() == nil) {
 		g.cfg.Full(full)

@@ -435,6 +435,25 @@ func TestTroubleSendFailed(t *testing.T) {
 			require.NoError(t, err)
 		})
 	})
+	t.Run("a backlog fills the limit", func(t *testing.T) {
+		bubble(t, func(t *testing.T) {
+			x := inTrouble(t, title)
+			c := run(t, pocketmq.ClusterConfig{
+				Dir: t.TempDir(), Durable: true, MaxBytes: 4 << 20, Topics: map[string]int{"orders": 4}, Subscriptions: map[string][]string{"billing": {"orders"}},
+			})
+			ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+			send := func() error {
+				return second(p.Send(ctx, &pocketmq.Message{Topic: "orders", Body: make([]byte, 300<<10)}))
+			}
+			for send() == nil {
+				time.Sleep(time.Minute)
+			}
+			x.quoted("[DISK_FULL] " + remarkOf(t, send()))
+			require.NoError(t, c.Admin().SkipBacklog(ctx, "billing", "orders"))
+			time.Sleep(time.Minute)
+			require.NoError(t, send())
+		})
+	})
 	t.Run("brokers are busy", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -266,7 +264,7 @@ func TestAFullBrokerNamesWhatHoldsTheMostBytes(t *testing.T) {
 		"no subscription": {send: plain, command: "pocketmq topic delete", want: `messages of topic T, which has no subscription: .*Admin.DeleteTopic`},
 		"a backlog": {
 			prepare: func(r *unreadRig) { require.NoError(r.t, r.c.Admin().CreateSubscription(r.t.Context(), "G", "T")) },
-			send:    plain, command: "pocketmq group reset", want: `messages of topic T for consumer group G: .*Admin.SkipBacklog`,
+			send:    plain, command: "pocketmq group reset", want: `messages of topic T for consumer group G, which has no consumer: .*Admin.SkipBacklog`,
 		},
 		"dead letters": {
 			prepare: failing(func() error { return pocketmq.DeadLetter(errTrial) }),
@@ -274,11 +272,11 @@ func TestAFullBrokerNamesWhatHoldsTheMostBytes(t *testing.T) {
 		},
 		"retries": {
 			prepare: failing(func() error { return pocketmq.RetryIn(errTrial, time.Hour) }),
-			send:    plain, command: "pocketmq group delete", want: `waiting retries of consumer group G: .*Admin.DeleteGroup`,
+			send:    plain, command: "pocketmq group delete", want: `waiting retries of consumer group G, which failed with .*: .*Admin.DeleteGroup`,
 		},
 		"retries in a delay level": {
 			prepare: failing(func() error { return pocketmq.RetryAfter(errTrial, 18) }),
-			send:    plain, command: "pocketmq group delete", want: `waiting retries of consumer group G: .*Admin.DeleteGroup`,
+			send:    plain, command: "pocketmq group delete", want: `waiting retries of consumer group G, which failed with .*: .*Admin.DeleteGroup`,
 		},
 		"timers": {
 			send: func(r *unreadRig) error {
@@ -316,10 +314,7 @@ func TestAFullBrokerNamesWhatHoldsTheMostBytes(t *testing.T) {
 				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 				assert.Regexp(t, tc.want, err.Error())
 				assert.Contains(t, advice.ReplaceGoNames(err.Error()), tc.command)
-				size := regexp.MustCompile(`about (\d+) KiB`).FindStringSubmatch(err.Error())
-				require.NotNil(t, size, "%v", err)
-				kib, _ := strconv.Atoi(size[1])
-				assert.InDelta(t, 2000, kib, 1500)
+				assert.InDelta(t, 2000, offeredKiB(t, err.Error()), 1500)
 			})
 		})
 	}

@@ -97,7 +97,7 @@ func TestAFullBrokerNamesTheDeletionOfAnExpiredSubscription(t *testing.T) {
 		require.NoError(t, r.start(cfg).Close())
 		require.ErrorContains(t, r.fill(), "Admin.SkipBacklog")
 		r.expire(cfg)
-		require.ErrorContains(t, r.fill(), "Admin.DeleteSubscription")
+		require.ErrorContains(t, r.fill(), "consume them, or end its subscription (Admin.DeleteSubscription)")
 		require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), "G", "T"))
 		time.Sleep(time.Minute)
 		r.passTwiceTheLimit(r.send)

@@ -1,15 +1,15 @@
 package pocketmq_test
 
 import (
+	"errors"
 	"fmt"
-	"regexp"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // The first subscription of each new light queue is a part of its message's cost.
@@ -45,11 +45,10 @@ func TestSendsToNewLightQueuesAreAdmittedAtTheirWholeCost(t *testing.T) {
 		time.Sleep(delay)
 
 		refusal := r.fill()
-		sizes := regexp.MustCompile(`takes (\d+) of at most \d+ KiB .*and (\d+) KiB must stay free`).FindStringSubmatch(refusal.Error())
-		require.NotNil(t, sizes, "%v", refusal)
-		used, _ := strconv.Atoi(sizes[1])
-		reserved, _ := strconv.Atoi(sizes[2])
-		const refusedSend = 5 * 32 // KiB
-		require.LessOrEqual(t, used+reserved, smallLimit>>10+refusedSend, "%v", refusal)
+		const refusedSend = 5 * 32 << 10
+		// A store that is not full has all that it reserves.
+		if full, isFull := errors.AsType[*store.DiskFullError](r.c.Master("broker-a").Status().Err); isFull {
+			require.LessOrEqual(t, full.Used+full.Min, int64(smallLimit+refusedSend), "%v", refusal)
+		}
 	})
 }

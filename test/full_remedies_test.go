@@ -37,7 +37,7 @@ func newRemedyRig(t *testing.T, subscriptions map[string][]string, changes ...fu
 		change(&cfg)
 	}
 	r.c = run(t, cfg)
-	r.p = producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
+	r.p = producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1, Credentials: r.c.Credentials()})
 	return r
 }
 
@@ -80,7 +80,7 @@ func TestAGroupThatIsBoundToAnotherParentFreesItsBacklog(t *testing.T) {
 		r := newRemedyRig(t, map[string][]string{"G": {"T"}})
 		r.liteTopic = "a"
 		require.NoError(t, r.c.Admin().UpdateGroup(t.Context(), "G", pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "U", Wildcard: true}}))
-		require.ErrorContains(t, r.fill(), "for consumer group G: consume or skip them")
+		require.ErrorContains(t, r.fill(), "for consumer group G, which has no consumer: consume or skip them")
 		remedy(r)
 		r.requireRoom()
 	})
@@ -172,7 +172,7 @@ func TestAFullBrokerNamesFirstTheDeadLettersThatHoldUpConsumers(t *testing.T) {
 		giveUp := func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(errTrial) }
 		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: giveUp})
 		time.Sleep(time.Minute)
-		require.Regexp(t, `dead letters of consumer group G: resend .* for consumer group [GH]: consume`, r.send().Error())
+		require.Regexp(t, `dead letters of consumer group G: resend .*; repeat that while consumers wait for space`, r.send().Error())
 	})
 }
 
@@ -187,7 +187,7 @@ func TestAFullBrokerNamesFirstTheStoppedGroupThatHoldsUpConsumers(t *testing.T) 
 		require.NoError(t, h.Close())
 		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: postpone})
 		time.Sleep(time.Minute)
-		require.Regexp(t, `consumers wait for space.* for consumer group H: consume .* for consumer group G: consume`, r.send().Error())
+		require.Regexp(t, `for consumer group H, which has no consumer: consume .*; repeat that while consumers wait for space`, r.send().Error())
 	})
 }
 
@@ -262,14 +262,14 @@ func TestAFullBrokerAddsUpABacklogInManyTopics(t *testing.T) {
 		for _, topic := range topics {
 			require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: topic, Body: make([]byte, 20<<10)})))
 		}
-		require.Regexp(t, `topic t\d+ for consumer group G: consume or skip .* 20 KiB .*, and 19\d\d KiB in 99 other topics in the same way`, r.fill())
+		require.Regexp(t, `topic t\d+ for consumer group G, which has no consumer: consume or skip .* 0.1 MiB, and 1.9 MiB in 99 other topics in the same way`, r.fill())
 	})
 }
 
 func TestAFullBrokerReportsThatOtherGroupsKeepTheSameTopic(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRemedyRig(t, map[string][]string{"G": {"T"}, "H": {"T"}})
-		require.Regexp(t, `for consumer group G: .*; 2 consumer groups have a backlog in that topic`, r.fill())
+		require.Regexp(t, `for consumer group G, which has no consumer: .*; 2 consumer groups have a backlog in that topic`, r.fill())
 		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
 		time.Sleep(time.Minute)
 		require.NotContains(t, r.fill().Error(), "consumer groups have")

@@ -86,7 +86,7 @@ func TestAGroupThatLeavesItsParentKeepsOnlyItsBacklog(t *testing.T) {
 			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
 		}
 		require.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: 1 + later}}, r.c.Master("broker-a").Status().Kept)
-		require.ErrorContains(t, r.fill(), "for consumer group G: consume or skip them")
+		require.ErrorContains(t, r.fill(), "for consumer group G, which has no consumer: consume or skip them")
 		backlog := r.c.Master("broker-a").Status().Kept[0].Messages
 
 		cfg.LiteTopics = s.returnsWithLite

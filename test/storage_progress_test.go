@@ -551,7 +551,7 @@ func TestAFullEventLogNamesItsPoppedMessages(t *testing.T) {
 		time.Sleep(time.Second)
 		require.NoError(t, co.Close())
 		time.Sleep(5 * time.Minute)
-		require.ErrorContains(t, r.send(200_000), fmt.Sprintf("%d popped messages of topic T for consumer group G", r.sent))
+		require.ErrorContains(t, r.send(200_000), fmt.Sprintf("%d unfinished messages of topic T for consumer group G", r.sent))
 		assert.Equal(t, []pocketmq.KeptMessages{{Group: "G", Topic: "T", Messages: int64(r.sent)}}, r.c.Master("broker-a").Status().Kept)
 		require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), "G", "T"))
 		requireWithin(t, time.Minute, "sends are refused", func() error { return r.send(200_000) })

@@ -119,7 +119,7 @@ func TestSendsResumeWhenTheDiskHasSpaceAgain(t *testing.T) {
 		synctest.Wait()
 		_, err := p.Send(t.Context(), text("T", "refused"))
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
-		want := "broker-a refuses sends: 201 MiB free on " + b.Dir() + ", minimum 256 MiB (BrokerConfig.MinFreeBytes); reads continue"
+		want := "other files leave 201 MiB free on " + b.Dir() + ", minimum 256 MiB (BrokerConfig.MinFreeBytes): free disk space"
 		assert.ErrorContains(t, err, "[DISK_FULL] "+want)
 		var answer *pocketmq.Error
 		require.ErrorAs(t, err, &answer)

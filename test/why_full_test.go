@@ -65,11 +65,11 @@ func (r *unreadRig) refusal(size int, next func(i int) pocketmq.Message) string 
 
 // offeredKiB returns the space that a refusal offers to free.
 func offeredKiB(t *testing.T, refusal string) int {
-	figure := regexp.MustCompile(`to free at most about (\d+) KiB`).FindStringSubmatch(refusal)
+	figure := regexp.MustCompile(`to free up to ([\d.]+) MiB`).FindStringSubmatch(refusal)
 	require.NotNil(t, figure, refusal)
-	kib, err := strconv.Atoi(figure[1])
+	mib, err := strconv.ParseFloat(figure[1], 64)
 	require.NoError(t, err)
-	return kib
+	return int(mib * 1024)
 }
 
 func TestAFullBrokerCountsItsLightQueues(t *testing.T) {
@@ -116,11 +116,11 @@ func TestAFullBrokerCountsItsLightQueues(t *testing.T) {
 		},
 		"lite topics": {rivalKiB: rival, size: unreadBody, next: toLite, want: `messages of topic T, which has no subscription: consume`, free: consumeLite},
 		"lite topics of a group": {
-			prepare: consumeLite, rivalKiB: rival, size: unreadBody, next: toLite, want: `messages of topic T for consumer group G: consume`,
+			prepare: consumeLite, rivalKiB: rival, size: unreadBody, next: toLite, want: `messages of topic T for consumer group G, which has no consumer: consume`,
 			free: func(r *unreadRig) { require.NoError(r.t, r.c.Admin().SkipBacklog(r.t.Context(), "G", "T")) },
 		},
 		"a new lite topic each": {
-			prepare: consumeLite, size: 10, want: `messages of topic T for consumer group G: consume`,
+			prepare: consumeLite, size: 10, want: `messages of topic T for consumer group G, which has no consumer: consume`,
 			next: func(i int) pocketmq.Message { return pocketmq.Message{LiteTopic: fmt.Sprint("n", i)} },
 		},
 		"scheduled lite messages": {
@@ -137,7 +137,7 @@ func TestAFullBrokerCountsItsLightQueues(t *testing.T) {
 				r.sendToU(tc.rivalKiB)
 				refusal := r.refusal(tc.size, tc.next)
 				assert.Regexp(t, tc.want, refusal)
-				assert.Contains(t, refusal, "KiB of used and reserved space")
+				assert.Contains(t, refusal, "(BrokerConfig.MaxBytes is 4 MiB)")
 				// Sends may take about three quarters of the limit.
 				assert.InEpsilon(t, 3*unreadLimit/4>>10-tc.rivalKiB, offeredKiB(t, refusal), 0.4)
 				if tc.free != nil {
@@ -293,7 +293,7 @@ func TestAFullBrokerNamesTheDeadLetterTopicsOfDeletedGroups(t *testing.T) {
 		_, _ = rand.Read(large.Body)
 
 		err := second(r.p.Send(t.Context(), &large))
-		assert.ErrorContains(t, err, "; 1199 of the topics are for the dead letters of deleted groups, such as "+message.DLQTopic(group(1)))
+		assert.ErrorContains(t, err, ", and 1199 of the topics are for the dead letters of deleted groups, such as "+message.DLQTopic(group(1)))
 	})
 }
 

@@ -31,6 +31,7 @@ func (b *Broker) sumSizes(positions []int64, kind retain.Pending) (list []retain
 	random := rand.New(rand.NewPCG(0, 0)) // the same messages give the same text
 	began := time.Now()
 	sums := make(map[string]retain.Pending)
+	latest := make(map[string]int64) // positions, by topic
 	var count, bytes int
 	for i := range positions {
 		isSlow := count >= minSampleCount && time.Since(began) > maxSampleTime
@@ -50,15 +51,29 @@ func (b *Broker) sumSizes(positions []int64, kind retain.Pending) (list []retain
 		sum := sums[topic]
 		sum.Messages++
 		sum.Bytes += retain.PendingBytes(record, topic)
+		if position > latest[topic] {
+			latest[topic] = position
+			sum.LastError = b.shownError(record)
+		}
 		sums[topic] = sum
 	}
 	for topic, sum := range sums {
 		kind.Topic = topic
+		kind.LastError = sum.LastError
 		kind.Messages = sum.Messages * int64(len(positions)) / int64(count)
 		kind.Bytes = sum.Bytes * int64(len(positions)) / int64(count)
 		list = append(list, kind)
 	}
 	return list
+}
+
+// shownError returns the handler's error of a retry, if any producer may see it. An error can quote its message.
+func (b *Broker) shownError(v message.View) string {
+	if b.cfg.Access != nil {
+		return ""
+	}
+	text, _ := message.PropertyBytes(v.Properties(), message.PropLastError)
+	return string(text)
 }
 
 // destinationOf returns the topic that a pending message will enter.

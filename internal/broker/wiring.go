@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/admin"
@@ -299,7 +300,7 @@ func (b *Broker) wireStorageHooks() {
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
 		Rules: b.retention.Rules, SaveRules: b.retention.SaveRules, Released: b.replica.Released, HasRetentions: b.retention.HasRetentions,
 		CarryDue: b.compact.CarryDue, RemovedRanges: b.retention.RemovedRanges, Pins: b.pins, MovePins: b.movePins,
-		WhyFull: func() string { return b.retention.WhyFull() + b.catchUp.WhyHeld() },
+		WhyFull: func() string { return strings.TrimPrefix(b.retention.WhyFull()+b.catchUp.WhyHeld(), "; ") },
 		KeepFrom: func(wanted store.Deletion) int64 {
 			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {
 				return 0

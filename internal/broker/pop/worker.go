@@ -31,8 +31,9 @@ const (
 	// maxRound limits the dead letters of one queue that are made under its lock.
 	maxRound = 256
 
-	// expiredReason is the LastError of a dead letter that the broker makes.
-	expiredReason = "the message was not acknowledged within its invisible time"
+	// The LastError of a dead letter that the broker makes.
+	expiredReason  = "the message was not acknowledged within its invisible time"
+	orphanedReason = "the program stopped while it was processing the message"
 )
 
 // worker makes dead letters and sweeps, for one master role.
@@ -145,7 +146,11 @@ func (w *worker) deadLetter(k Key) error {
 			c.leased = append(c.leased, w.postponed(k, e, now, err))
 			continue
 		}
-		rec.Properties = message.WithLastError(rec.Properties, expiredReason)
+		reason := expiredReason
+		if e.orphaned {
+			reason = orphanedReason
+		}
+		rec.Properties = message.WithLastError(rec.Properties, reason)
 		markDeadLetter(&rec, k, e.offset)
 		rec.ReconsumeTimes, rec.PreparedTransactionOffset = rec.ReconsumeTimes-1+e.deliveries, statemark.Pop.Closing(e.pin)
 		write := func(purpose store.Purpose, rec message.Record) error {

@@ -119,9 +119,12 @@ func (s Scope) CommitsIn(topic string) bool {
 	return slices.Contains(s.reading, topic) || !s.Broadcasting && slices.Contains(s.subscribed, topic)
 }
 
+// Runs reports whether the group has connected consumers, with a subscription or with assigned queues.
+func (s Scope) Runs() bool { return s.Connected || len(s.reading) > 0 }
+
 // runsWithout reports whether the group has connected consumers, of which none commits in a topic.
 func (s Scope) runsWithout(topic string) bool {
-	return !s.CommitsIn(topic) && (s.Connected || len(s.reading) > 0)
+	return !s.CommitsIn(topic) && s.Runs()
 }
 
 // Positionless reports whether no broker knows how far the group has read.

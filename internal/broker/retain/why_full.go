@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
+	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -27,6 +28,8 @@ const (
 	maxCountedBytes = 1 << 30
 	// whyFullRest is the multiple of its duration for which a result of WhyFull lasts at least.
 	whyFullRest = 20
+	// maxErrorBytes limits the quote of a handler's error.
+	maxErrorBytes = 80
 )
 
 // Pending is messages of one topic that have not entered its queues yet. The numbers are estimates.
@@ -34,6 +37,7 @@ type Pending struct {
 	Topic           string
 	Transactions    bool // otherwise they are scheduled
 	Messages, Bytes int64
+	LastError       string // of the handler that failed a recent retry, or ""
 }
 
 // reason is the last result of WhyFull.
@@ -44,7 +48,7 @@ type reason struct {
 
 const (
 	deadLetterRemedy = "resend or delete them (Admin.ResendAndDeleteDeadLetters, Admin.DeleteDeadLetters)"
-	poppedRemedy     = "finish their retries, or skip them (Admin.SkipBacklog)"
+	poppedRemedy     = "let its consumers finish them, or skip them (Admin.SkipBacklog)"
 	unreadRemedy     = "consume them, or delete the topic (Admin.DeleteTopic)"
 )
 
@@ -59,24 +63,38 @@ func (p *Policy) WhyFull() string {
 		}
 	}
 	p.Full()
-	text, lasts := "", time.Millisecond // the messages that fill the disk may not be readable yet
 	readers := p.keepingReaders()
 	all := addUp(slices.Concat(p.backlogHolders(readers), p.poppedHolders(readers), p.lightHolders(readers),
 		p.pendingHolders(), p.queueHolders(readers), p.settingsHolders()))
-	if len(all) > 0 {
-		h := slices.MaxFunc(all, compareHolders)
-		text, lasts = h.String(), time.Second
-		first := p.holdersBeforeOutcomes(all)
-		if len(first) > 0 && !slices.Contains(first, h) {
-			const waiting = "; consumers wait for space for their retries and dead letters, so repeat the first remedy until they continue"
-			text = waiting + slices.MaxFunc(first, compareHolders).String() + text
-		}
-	}
-	if p.isMostlyGarbage(all) {
-		text = "; most of the log awaits its deletion, so try again first" + text
+	text, lasts := p.explain(all), time.Second
+	if len(all) == 0 { // the messages that fill the disk may not be readable yet
+		lasts = time.Millisecond
 	}
 	p.whyFull.Store(&reason{text, time.Now().Add(max(lasts, whyFullRest*time.Since(began)))})
 	return text
+}
+
+// explain names the holder to free first and its remedy, in at most two sentences. It returns "" if there is none.
+func (p *Policy) explain(all []holder) string {
+	const garbage = "most of the log awaits its deletion, so try again"
+	isGarbage := p.isMostlyGarbage(all)
+	if len(all) == 0 {
+		if isGarbage {
+			return garbage
+		}
+		return ""
+	}
+	largest := slices.MaxFunc(all, compareHolders)
+	first := p.holdersBeforeOutcomes(all)
+	switch {
+	case len(first) > 0 && !slices.Contains(first, largest):
+		return slices.MaxFunc(first, compareHolders).String() + "; repeat that while consumers wait for space for their retries and dead letters"
+	case isGarbage:
+		return garbage + " first; " + largest.String()
+	case largest.groups > 1:
+		return fmt.Sprintf("%v; %d consumer groups have a backlog in that topic, and all must finish it", largest, largest.groups)
+	}
+	return largest.String()
 }
 
 // holdersBeforeOutcomes returns what an operator can free while outcomes wait for space: the dead
@@ -198,7 +216,8 @@ func (p *Policy) subscribers() map[string][]string {
 	return byTopic
 }
 
-// poppedHolders returns the popped messages that stay although no reader keeps them, by group and topic.
+// poppedHolders returns the messages in the state of POP that stay although no reader keeps them, by group
+// and topic. A group that pulls has such state too, so the text does not call them popped.
 func (p *Policy) poppedHolders(readers []reader) (list []holder) {
 	popped := p.poppedInUse()
 	for _, r := range readers {
@@ -212,7 +231,7 @@ func (p *Policy) poppedHolders(readers []reader) (list []holder) {
 		bytes[key] += n * p.meanSize(store.QueueID{Topic: k.Topic, ID: k.Queue}, first)
 	}
 	for key, n := range messages {
-		what := fmt.Sprintf("the broker holds %d popped messages of topic %s for consumer group %s", n, key.Topic, key.Group)
+		what := fmt.Sprintf("the broker holds %d unfinished messages of topic %s for consumer group %s", n, key.Topic, key.Group)
 		list = append(list, holder{what: what, remedy: poppedRemedy, bytes: bytes[key], group: key.Group})
 	}
 	return list
@@ -297,7 +316,7 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind, subscri
 			remedy = unreadRemedy
 		}
 	case kind == overAgeBacklog:
-		what = "popped " + what
+		what = "unfinished " + what
 		remedy = poppedRemedy
 	case p.Meta.Mark.Any() && p.Meta.MaxAge(b.Topic) > 0 && !message.HoldsCopies(b.Topic):
 		what = fmt.Sprintf("messages of topic %s for its maximum age", b.Topic)
@@ -318,6 +337,11 @@ func (p *Policy) backlogHolder(b Backlog, bytes int64, kind backlogKind, subscri
 	case !message.HoldsCopies(b.Topic) && p.Scope(b.Group).Broadcasting:
 		what += ", which broadcasts"
 		remedy = p.broadcastRemedy(b, outlastsSubscription)
+	case !p.Scope(b.Group).Runs():
+		what += ", which has no consumer"
+		if deletionFrees := !outlastsSubscription && !message.HoldsCopies(b.Topic); deletionFrees {
+			remedy += ", or end the subscription of a retired group (Admin.DeleteSubscription)"
+		}
 	}
 	return holder{what: p.keeps(b.Messages) + " " + what, remedy: remedy, bytes: bytes}
 }
@@ -341,7 +365,10 @@ func (p *Policy) pendingHolders() (list []holder) {
 		remedy := "wait for their delivery, recall timers (Producer.Recall), or delete the topic (Admin.DeleteTopic)"
 		if group, retries := strings.CutPrefix(sum.Topic, message.RetryPrefix); retries {
 			what = "waiting retries of consumer group " + group
-			remedy = "wait for their delivery, or delete the group (Admin.DeleteGroup)"
+			if sum.LastError != "" {
+				what += fmt.Sprintf(", which failed with %q", truncate.To(sum.LastError, maxErrorBytes))
+			}
+			remedy = "fix the handler and wait, or discard the group with its backlog (Admin.DeleteGroup)"
 		} else if sum.Transactions {
 			what = "open transactions of topic " + sum.Topic
 			remedy = "have their producers decide them (see Admin.OpenTransactions), or delete the topic (Admin.DeleteTopic)"
@@ -434,7 +461,7 @@ func (p *Policy) settingsHolders() []holder {
 		what += ", most of them of consumer group " + largest
 	}
 	if 2*len(ofDeletedGroups) > len(topics) {
-		what += fmt.Sprintf("; %d of the topics are for the dead letters of deleted groups, such as %s",
+		what += fmt.Sprintf(", and %d of the topics are for the dead letters of deleted groups, such as %s",
 			len(ofDeletedGroups), slices.Min(ofDeletedGroups))
 	}
 	const remedy = "delete those that are no longer used (Admin.DeleteSubscription, Admin.DeleteGroup, Admin.DeleteTopic)"

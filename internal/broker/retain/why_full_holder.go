@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/pocketmq/pocketmq/internal/text/size"
 )
 
 // holder is something that takes space, and what frees it.
@@ -20,17 +22,15 @@ type holder struct {
 
 func (h holder) total() int64 { return h.bytes + h.otherBytes }
 
+// String returns one sentence: the holder, and then the remedy.
 func (h holder) String() string {
-	text := fmt.Sprintf("; %s: %s to free at most about %d KiB of used and reserved space", h.what, h.remedy, max(h.bytes>>10, 1))
+	text := fmt.Sprintf("%s: %s to free up to %s", h.what, h.remedy, size.MiB(max(h.bytes, 1)))
 	if addsNotably := h.otherBytes > h.bytes/8; addsNotably {
 		topics := fmt.Sprintf("%d other topics", h.otherTopics)
 		if h.otherTopics == 1 {
 			topics = "one other topic"
 		}
-		text += fmt.Sprintf(", and %d KiB in %s in the same way", max(h.otherBytes>>10, 1), topics)
-	}
-	if h.groups > 1 {
-		text += fmt.Sprintf("; %d consumer groups have a backlog in that topic, and a message stays until all have finished it", h.groups)
+		text += fmt.Sprintf(", and %s in %s in the same way", size.MiB(h.otherBytes), topics)
 	}
 	return text
 }

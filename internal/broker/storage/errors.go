@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/text/size"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -31,34 +32,46 @@ func (s *Storage) Refusal(err error) string {
 	case !ok:
 		return err.Error() + "; reads continue"
 	case full.Oversized && full.Max > 0:
-		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes more than its %d KiB "+
-			"(BrokerConfig.MaxBytes); send less at once, or raise the limit", s.cfg.Broker, full.Max>>10)
+		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes more than its %s "+
+			"(BrokerConfig.MaxBytes); send less at once, or raise the limit", s.cfg.Broker, size.MiB(full.Max))
 	case full.Oversized:
 		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes %s free on %s; "+
-			"send less at once, or free disk space", s.cfg.Broker, sizeText(full.Min), full.Dir)
+			"send less at once, or free disk space", s.cfg.Broker, size.MiB(full.Min), full.Dir)
 	}
 	why := s.hooks.Load().WhyFull()
-	if full.Max > 0 {
-		use := " to deliver and move its messages"
-		if why == "" { // the files that took the room may be deleted by now
-			use, why = "", "; try again, or raise the limit"
-		}
-		return fmt.Sprintf("%s refuses sends: %s takes %d of at most %d KiB (BrokerConfig.MaxBytes), and %d KiB must stay free%s; reads continue%s",
-			s.cfg.Broker, full.Dir, full.Used>>10, full.Max>>10, full.Min>>10, use, why)
+	text := limitRefusal(full, why)
+	if full.Max == 0 {
+		text = s.diskRefusal(full, why)
 	}
-	minimum := "BrokerConfig.MinFreeBytes"
-	if why != "" {
-		minimum += ", or the room to deliver the kept messages"
+	if why != "" && s.owesReason.Swap(false) { // the store's own line cannot name the holder
+		s.cfg.Logger.Error("sends are refused", "reason", text)
 	}
-	return fmt.Sprintf("%s refuses sends: %s free on %s, minimum %s (%s); reads continue%s",
-		s.cfg.Broker, sizeText(full.Free), full.Dir, sizeText(full.Min), minimum, why)
+	return text
 }
 
-func sizeText(bytes int64) string {
-	if bytes < 10<<20 {
-		return fmt.Sprintf("%d KiB", bytes>>10)
+// limitRefusal describes a directory that has reached MaxBytes. why is the result of Hooks.WhyFull.
+func limitRefusal(full *store.DiskFullError, why string) string {
+	if why == "" { // the files that took the room may be deleted by now
+		why = fmt.Sprintf("%s takes %s, and %s must stay free: try again, or raise the limit", full.Dir, size.MiB(full.Used), size.MiB(full.Min))
 	}
-	return fmt.Sprintf("%d MiB", bytes>>20)
+	return fmt.Sprintf("%s (BrokerConfig.MaxBytes is %s)", why, size.MiB(full.Max))
+}
+
+// diskRefusal describes a full disk. It begins with other programs' files if consuming cannot free enough, or may be stopped.
+func (s *Storage) diskRefusal(full *store.DiskFullError, why string) string {
+	st := s.Store()
+	at := st.Positions()
+	logCoversShortage := st.BytesBetween(at.Min, at.Written) >= full.Min-full.Free
+	deliveriesMayWait, _ := st.Deficits()
+
+	figures := fmt.Sprintf("%s free on %s, minimum %s", size.MiB(full.Free), full.Dir, size.MiB(full.Min))
+	switch {
+	case why == "":
+		return fmt.Sprintf("other files leave %s (BrokerConfig.MinFreeBytes): free disk space", figures)
+	case deliveriesMayWait || !logCoversShortage:
+		return fmt.Sprintf("other files leave %s: free disk space; %s", figures, why)
+	}
+	return fmt.Sprintf("%s, or free disk space (%s)", why, figures)
 }
 
 // WriteError converts the error of a write to a wire error.

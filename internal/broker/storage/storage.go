@@ -43,7 +43,7 @@ type Hooks struct {
 	Pins          func() iter.Seq2[int64, int64]
 	MovePins      func(ctx context.Context, upTo int64) error
 	RemovedRanges func(store.DeletionReason, map[store.QueueID][]store.Range) (allowed bool)
-	// WhyFull returns what keeps retention from freeing the disk, or "".
+	// WhyFull returns what holds the space and how to free it, or "".
 	WhyFull func() string
 }
 
@@ -60,6 +60,8 @@ type Storage struct {
 	hooks     atomic.Pointer[Hooks]
 	current   atomic.Pointer[store.Store]
 	reopened  atomic.Pointer[chan struct{}] // closed when the latest Reopen returns; nil before the first
+
+	owesReason atomic.Bool // the store is full, and no log line has named what holds the space
 }
 
 // Open opens the store and sets the callbacks of cfg. maxBody is in bytes.
@@ -112,6 +114,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		events.StoreRepaired(cut)
 	}
 	cfg.Full = func(full *store.DiskFullError) {
+		s.owesReason.Store(full != nil)
 		if full == nil {
 			events.StoreRepaired(0)
 		} else {

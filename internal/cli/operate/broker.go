@@ -234,7 +234,7 @@ func brokerStatsCommand(f *ClientFlags) *cobra.Command {
 			t.Add(b.Name, b.ID, b.Version, b.Started, fmt.Sprintf("%.1f", b.PutRate), fmt.Sprintf("%.1f", b.GetRate), disk, b.Oldest,
 				sizeCell(b.Values["dirBytes"]), sizeCell(b.Values["maxBytes"]), sizeCell(b.Values["roomBytes"]))
 			if reason := b.Values["diskFull"]; reason != "" {
-				tables = append(tables, format.NewTable("").Add(advice.ReplaceGoNames(reason)))
+				tables = append(tables, format.NewTable("").Add(b.Name+" refuses sends: "+advice.ReplaceGoNames(reason)))
 			}
 		}
 		return errors.Join(append(errs, s.Show(views, tables...))...)

@@ -301,16 +301,16 @@ func (d *delivery) failure() error {
 	text := "send failed"
 	if len(d.tried) > 0 {
 		var each []string
-		for _, a := range d.tried {
+		for i, a := range d.tried {
+			kinds = append(kinds, a.err)
 			t := a.err.Error()
 			if !strings.Contains(t, a.broker) {
 				t = a.broker + ": " + t
 			}
-			if slices.Contains(each, t) {
-				continue
+			isRepeated := slices.Contains(each, t) || slices.ContainsFunc(d.tried[i+1:], a.foundSameBrokerFull)
+			if !isRepeated {
+				each = append(each, t)
 			}
-			each = append(each, t)
-			kinds = append(kinds, a.err)
 		}
 		if !d.out.target.fixed() {
 			each = append(each, p.avoided(d.route, d.tried)...)
@@ -325,6 +325,11 @@ func (d *delivery) failure() error {
 		kinds = append(kinds, d.routeErr)
 	}
 	return p.withCause(d.ctx, d.out.budget, text, kinds...)
+}
+
+// foundSameBrokerFull reports whether one broker has refused both attempts for space. Their texts differ only in figures.
+func (a attempt) foundSameBrokerFull(b attempt) bool {
+	return a.broker == b.broker && errors.Is(a.err, protocol.ErrDiskFull) && errors.Is(b.err, protocol.ErrDiskFull)
 }
 
 // withCause builds an error that also reports Close, or the end of the caller's ctx or

@@ -6,3 +6,5 @@ s#/internal/(metrics)"#/internal/node/\1"#
 s#/internal/(statefile|vfs)"#/internal/disk/\1"#
 s#/internal/(lite|originprops)"#/internal/rocketmq/\1"#
 s#/internal/(clusterwait)"#/internal/cluster/\1"#
+# ErrDiskFull begins with what holds the space.
+s/"broker-a refuses sends: (201 MiB free on .*); reads continue"/"other files leave \1: free disk space"/

@@ -1,0 +1,2 @@
+// Package size formats the sizes in errors and log lines about disk space.
+package size

@@ -1,0 +1,14 @@
+# ErrDiskFull has sizes in MiB, and no longer says "refuses sends".
+s/`(to free at most )?about \(\\d\+\) KiB`/`to free up to ([\\d.]+) MiB`/
+s/kib, (err|_) := strconv.Atoi\((figure|size)\[1\]\)/mib, \1 := strconv.ParseFloat(\2[1], 64); kib := int(mib * 1024)/
+s/"KiB of used and reserved space"/"(BrokerConfig.MaxBytes is 4 MiB)"/
+s/ 20 KiB \.\*, and 19\\d\\d KiB in/ 0.1 MiB, and 1.9 MiB in/
+s/"broker-a refuses sends: (201 MiB free on .*); reads continue"/"other files leave \1: free disk space"/
+s/"; 1199 of the topics/", and 1199 of the topics/
+s/%d popped messages of topic/%d unfinished messages of topic/
+# It says that a group has no consumer, and quotes the error of retries.
+s/(r.fill\(\), "for consumer group G|topic (T|t\\d\+) for consumer group G|`for consumer group G): /\1, which has no consumer: /
+s/(`waiting retries of consumer group G): /\1, which failed with .*: /
+# It names only the holder to free first.
+s/(G: resend \.\*) for consumer group \[GH\]: consume`/\1 consumers wait for space`/
+s/`consumers wait for space\.\* for consumer group H: .*G: consume`/`for consumer group H, .* consumers wait for space`/
