@@ -98,7 +98,7 @@ func (cm *committer) unlogged(failed []failedCommit) []failedCommit {
 func (cm *committer) commitFinished(ctx context.Context) (end func() map[string]error) {
 	brokers := make(map[string]chan struct{})
 	cm.table.mu.Lock()
-	if cm.tasks.handlers > 0 { // otherwise leave follows at once
+	if cm.tasks.handlers+cm.tasks.callbacks > 0 { // otherwise leave follows at once
 		for q := range cm.table.held {
 			brokers[q.BrokerName] = nil
 		}
@@ -145,13 +145,14 @@ func (cm *committer) finished(broker string) []*heldQueue {
 	cm.table.mu.Lock()
 	defer cm.table.mu.Unlock()
 	var queues []*heldQueue
+	now := time.Now()
 	for q, h := range cm.table.held {
-		if q.BrokerName == broker && h.uncommittedLocked() {
+		if q.BrokerName == broker && (h.uncommittedLocked() || cm.reportLocked(h, now) != nil) {
 			queues = append(queues, h)
 		}
 	}
 	for h := range cm.table.leaving {
-		if h.queue.BrokerName == broker && h.uncommittedLocked() {
+		if h.queue.BrokerName == broker && (h.uncommittedLocked() || h.window != nil) {
 			queues = append(queues, h)
 		}
 	}

@@ -28,10 +28,12 @@ func (h *heldQueue) resetLocked(offset int64) (freed int64) {
 	return h.pq.reset(offset)
 }
 
-// reportLocked returns the window to commit for h, or nil unless its first message is slow.
+// reportLocked returns the window to commit for h, or nil unless its first message is slow. After
+// halt every message counts as slow, because Shutdown may have no time left for a last commit.
 func (cm *committer) reportLocked(h *heldQueue, now time.Time) *protocol.Window {
 	finishesInOrder := cm.cfg.Orderly || h.poll.on
-	if finishesInOrder || cm.local != nil || h.report == reportOutdated || !h.pq.isSlow(now.Add(-cm.cfg.OffsetPersist)) {
+	isSlow := h.pq.isSlow(now.Add(-cm.cfg.OffsetPersist)) || cm.tasks.halted && h.pq.head < h.pq.cursor
+	if finishesInOrder || cm.local != nil || h.report == reportOutdated || !isSlow {
 		return nil
 	}
 	inHandlers := cm.cfg.Concurrency * cm.cfg.BatchSize
