@@ -1,5 +1,7 @@
 package protocol
 
+import "github.com/pocketmq/pocketmq/message"
+
 // Request codes for client registration and group membership.
 const (
 	CodeHeartbeat                Code = 34
@@ -143,6 +145,9 @@ type NotifyConsumerIDsChangedRequest struct {
 	// Elected means that the broker has become master, so routes have changed. RocketMQ's
 	// clients ignore the field and rebalance.
 	Elected bool
+	// Reset names a queue in which the group was reset, or with AllQueues all of a topic at one
+	// broker. The next pull returns the new offset. RocketMQ's clients ignore the field and rebalance.
+	Reset message.Queue
 }
 
 func (*NotifyConsumerIDsChangedRequest) response(*NoResponse) {}

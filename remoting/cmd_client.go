@@ -43,6 +43,9 @@ func clientCommands() []codec {
 			func(b *binder, q *protocol.NotifyConsumerIDsChangedRequest) {
 				b.text("consumerGroup", &q.Group)
 				b.bool(fieldElected, &q.Elected, omitZero)
+				b.text(fieldResetTopic, &q.Reset.Topic, omitZero)
+				b.text(fieldResetBroker, &q.Reset.BrokerName, omitZero)
+				b.int(fieldResetQueue, &q.Reset.QueueID, omitZero)
 			}, nil),
 
 		// Java: ClientManageProcessor.checkClientConfig.

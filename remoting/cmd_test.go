@@ -298,7 +298,8 @@ func examplesOf() []example {
 		exchange(protocol.UpdateNameServerConfigRequest{Settings: "a=b\n"}, protocol.UpdateNameServerConfigResponse{}),
 		exchange(protocol.GetNameServerConfigRequest{}, protocol.GetNameServerConfigResponse{Settings: map[string]string{"orderMessageEnable": "true", "x": "a=b"}}),
 
-		exchange(protocol.NotifyConsumerIDsChangedRequest{Elected: true, Group: "G"}, protocol.NoResponse{}),
+		exchange(protocol.NotifyConsumerIDsChangedRequest{Elected: true, Group: "G", Reset: message.Queue{Topic: "T", BrokerName: "b", QueueID: -1}},
+			protocol.NoResponse{}),
 		exchange(protocol.ResetConsumerOffsetRequest{Group: "G", Topic: "T", Time: at, Offsets: offsets}, protocol.NoResponse{}),
 		exchange(protocol.PeerConsumerStatusRequest{Group: "G", Topic: "T"}, protocol.PeerConsumerStatusResponse{Offsets: offsets}),
 	}

@@ -34,6 +34,8 @@
 //	             the incarnation of the queue that the offsets refer to, in the same frames.
 //	             "?" in a pull requests it
 //	pmq.elected  in a notification to consumers: the broker has become master
+//	pmq.resetTopic, pmq.resetBroker, pmq.resetQueue
+//	             in the same notification: the group was reset in this queue, or with -1 in all
 //	pmq.rankOf   when listing a consumer group: a client ID. If that client is a member, the
 //	             response has its index in pmq.rank and the count in pmq.members, and no IDs
 //

@@ -18,6 +18,10 @@ const (
 
 	fieldIncarnation = "pmq.incarnation"
 
+	fieldResetTopic  = "pmq.resetTopic"
+	fieldResetBroker = "pmq.resetBroker"
+	fieldResetQueue  = "pmq.resetQueue"
+
 	fieldToCluster = "pmq.cluster"
 	fieldToBroker  = "pmq.broker"
 )

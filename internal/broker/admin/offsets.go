@@ -66,7 +66,8 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		targets[id] = offset
 	}
 	move := h.Meta.ResetOffset
-	if h.Members.Broadcasts(q.Group) {
+	broadcasts := h.Members.Broadcasts(q.Group)
+	if broadcasts {
 		if backwardOnly {
 			return nil, protocol.Errorf(protocol.RequestCodeNotSupported,
 				"reset of broadcasting group %s: only its members know their offsets; set isForce=true", q.Group)
@@ -118,6 +119,9 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	}); err != nil {
 		return nil, err
 	}
+	if !broadcasts && len(moves) > 0 {
+		h.announceReset(q.Group, q.Topic, max(q.QueueID, protocol.AllQueues))
+	}
 	h.Progress.OffsetsSet(q.Group, lite.Topic(q.Topic).Owner())
 	h.Env.Log.Info("consumer group reset", "group", q.Group, "topic", q.Topic, "offsets", targets)
 	if err := h.Meta.SaveOffsets(q.Group); err != nil {
@@ -145,6 +149,15 @@ func (h *Handlers) resetTarget(q *protocol.ResetOffsetRequest, id int, floor int
 	default:
 		offset, err := st.OffsetByTime(q.Topic, id, wholeMillis(q.Time), store.LowerBoundary)
 		return max(offset, floor), h.Storage.ReadError(err)
+	}
+}
+
+// announceReset makes a member pull although its cache is full. The notification has no offset: a
+// member that got one from both it and a pull would repeat the messages that it has handled in between.
+func (h *Handlers) announceReset(group, topic string, queueID int) {
+	notice := &protocol.NotifyConsumerIDsChangedRequest{Group: group, Reset: message.Queue{Topic: topic, BrokerName: h.Env.Name, QueueID: queueID}}
+	for _, peer := range h.Members.Peers(group) {
+		h.Env.Notify(peer, notice)
 	}
 }
 
@@ -198,6 +211,13 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 		}
 	}); err != nil {
 		return nil, err
+	}
+	announced := make(map[string]bool)
+	for k := range moves {
+		if topic := lite.Topic(k.Topic).Owner(); !announced[topic] {
+			announced[topic] = true
+			h.announceReset(q.To, topic, protocol.AllQueues)
+		}
 	}
 	if q.Topic != "" && len(moves) > 0 {
 		h.Progress.OffsetsSet(q.To, q.Topic)

@@ -23,10 +23,13 @@ func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	c := p.consumer
 	switch q := q.(type) {
 	case *protocol.NotifyConsumerIDsChangedRequest:
-		if q.Elected {
+		switch {
+		case q.Elected:
 			p.client.Suspect() // the new route triggers a rebalance
 			c.masterElected()
-		} else {
+		case q.Reset.Topic != "":
+			c.resetAnnounced(q.Reset)
+		default:
 			c.membersChanged()
 		}
 		return nil, nil

@@ -95,8 +95,8 @@ func (pl *puller) pullContext(ctx context.Context, h *heldQueue) (context.Contex
 	return ctx, cancel
 }
 
-// awaitRoom waits until flow control and the queue's lock allow a pull. It returns false if ctx
-// ends first. Otherwise the caller must call unreserve.
+// awaitRoom waits until the queue's lock allows a pull, and flow control or an announced reset does.
+// It returns false if ctx ends first. Otherwise the caller must call unreserve.
 func (pl *puller) awaitRoom(ctx context.Context, h *heldQueue) bool {
 	for ctx.Err() == nil {
 		pl.table.mu.Lock()
@@ -108,9 +108,17 @@ func (pl *puller) awaitRoom(ctx context.Context, h *heldQueue) bool {
 			h.caughtUp = false
 			wake = pl.flow.unreserveLocked(h)
 		}
+		resetWaits := h.resets.answered < h.resets.announced
+		if resetWaits {
+			h.from = protocol.MasterID // a slave may not have the reset yet
+		}
+		h.probing = resetWaits && owned && !room
+		if h.probing {
+			h.waiting = false
+		}
 		pl.table.mu.Unlock()
 		signalRoom(wake)
-		if room && ctx.Err() == nil {
+		if (room || h.probing) && ctx.Err() == nil {
 			return true
 		}
 		if !owned {
@@ -171,6 +179,9 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		h.pullFailing = false
 		pl.log.Info("pulls work again", "queue", h.queue)
 	}
+	if h.probing && resp.Code != protocol.PullOffsetMoved {
+		return 0
+	}
 	if resp.Incarnation != "" && pl.learnIncarnation(ctx, h, req.Offset, resp) {
 		return 0
 	}
@@ -219,6 +230,10 @@ func (pl *puller) beginPull(
 	if h.reservedBytes > 0 { // a long poll would keep the reservation from other queues
 		suspend = 0
 	}
+	if h.probing {
+		size, suspend = 1, 0
+	}
+	h.resets.asked = h.resets.announced
 	h.caughtUp = false
 	sought := h.seeks > 0
 	if h.from == protocol.MasterID {
@@ -445,6 +460,9 @@ func (pl *puller) ended(h *heldQueue, carries bool, commit int64, err error) (st
 	pl.table.mu.Lock()
 	defer pl.table.mu.Unlock()
 	h.pulling = false
+	if err == nil {
+		h.resets.answered = h.resets.asked
+	}
 	if carries {
 		if err != nil {
 			commit = -1

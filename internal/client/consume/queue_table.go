@@ -52,6 +52,7 @@ type heldQueue struct {
 
 	// Used only by the pull loop.
 	pullFailing  bool      // the last pull failed; only the first failure of a series is a warning
+	probing      bool      // the queue has no room, and is pulled only to learn of a reset
 	unheld       int       // see maxUnheld
 	movedInPlace bool      // the last response moved the queue to the offset that it already had
 	triedSlave   bool      // a slave was tried in place of a master without a lease, with no progress since
@@ -76,6 +77,7 @@ type heldQueue struct {
 	offsetFromSeek bool               // the next pull's offset is from a seek, and so of the broker's present queue
 	window         *protocol.Window   // of a dropped queue, until it is committed
 	report         reportState
+	resets         announcedResets
 	outcomes       waitingOutcomes
 	flow
 	running        int           // handler calls

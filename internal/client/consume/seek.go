@@ -51,6 +51,33 @@ func (c *Consumer) Reset(topic string, offsets map[message.Queue]int64) {
 	}
 }
 
+// resetAnnounced makes the queues that a broker has reset pull once even without room, because only
+// a pull returns the new offset. It does not block.
+func (c *Consumer) resetAnnounced(reset message.Queue) {
+	r := c.run.Load()
+	if r == nil {
+		return
+	}
+	var wake []*heldQueue
+	r.table.mu.Lock()
+	for q, h := range r.table.byTopic[reset.Topic] {
+		matches := q == reset || q.BrokerName == reset.BrokerName && reset.QueueID == protocol.AllQueues
+		if matches && h.pop == nil {
+			h.resets.announced++
+			wake = append(wake, h)
+		}
+	}
+	r.table.mu.Unlock()
+	signalRoom(wake)
+}
+
+// announcedResets counts the calls of resetAnnounced for a queue. A pull is due while answered is lower.
+type announcedResets struct {
+	announced int
+	asked     int // announced, when the last pull began
+	answered  int // asked, when a pull last succeeded
+}
+
 // seek moves q to offset, and with commit also a polled queue's commit offset. own means that the
 // caller has chosen the offset, and not the broker. It reports whether q is held.
 func (pl *puller) seek(q message.Queue, offset int64, commit, own bool) bool {
