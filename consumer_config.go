@@ -232,8 +232,10 @@ type ConsumerConfig struct {
 	MaxReconsume int
 
 	// ConsumeTimeout is how long a handler may have a message without Orderly; -1 = no limit [15 min]
-	// (consumeTimeout). The message is then sent back at level 3. The handler is not cancelled, and its
-	// result is ignored. For long jobs also set Pop: with pulls, one stops its queue at MaxSpan.
+	// (consumeTimeout). The message is then sent back at level 3. The handler is not cancelled: it keeps
+	// its worker, and its result is ignored. Until it returns, this consumer's calls for the retries of
+	// that message have a context that ends at ConsumeTimeout. The consumer warns while every worker is
+	// overdue. For long jobs also set Pop: with pulls, one stops its queue at MaxSpan.
 	ConsumeTimeout time.Duration
 	CloseTimeout   time.Duration // Close waits this long for handlers [10 s] (awaitTerminationMillisWhenShutdown; 0)
 

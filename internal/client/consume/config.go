@@ -34,8 +34,8 @@ type Config struct {
 	Subscriptions map[string]Filter
 
 	// Handler consumes 1 to BatchSize messages of one queue. After an error or a panic they are
-	// redelivered; see RetryIn, DeadLetter and Done. ctx ends with Close, or when Shutdown runs
-	// out of time. It runs outside all locks, up to Concurrency times at once, even for one queue.
+	// redelivered; see RetryIn, DeadLetter and Done. ctx ends with Close, when Shutdown runs out of
+	// time, or as callKind says. It runs outside all locks, up to Concurrency times at once, even for one queue.
 	// It owns the messages and the slice, with ReuseMessages only until it returns nil.
 	Handler       func(ctx context.Context, msgs []*message.Ext) error
 	ReuseMessages bool // applies to pulled messages

@@ -12,7 +12,7 @@
 //	rebalancer    takes and drops queues                      rebalance*.go
 //	allocator     computes the member's assignment            assignment*.go, members.go
 //	startOffsets  decides where a new queue starts            start_offsets.go
-//	workerPool    calls the handler                           workers.go, orderly*.go, pop_workers.go
+//	workerPool    calls the handler                           workers.go, orderly*.go, pop_workers.go, hung_calls.go
 //	poller        serves Poll and Receive                     poll.go
 //	puller        fills each queue's processQueue             pull.go, seek.go, incarnation.go, corrupt.go
 //	popper        pops and acknowledges                       pop.go, pop_*.go
@@ -45,6 +45,7 @@
 //     not. That holds for a dead letter after any refusal, and lasts while the member has the message.
 //   - Deliveries are numbered, so a handler that returns after its timeout cannot finish a later
 //     delivery of the message.
+//   - A message that hangs keeps one worker, or two if its handler ignores the context.
 //   - An orderly queue on pulls is not taken again while its old handler runs. Other queues are, so a
 //     slow handler does not stop them. A queue that is taken again queries its offset and keeps no earlier state.
 //   - A reassigned orderly queue is committed after its handler has returned, and only then

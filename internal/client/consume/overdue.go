@@ -17,27 +17,9 @@ func (c *Config) timesOut() bool { return !c.Orderly && c.ConsumeTimeout > 0 }
 // explainTimeout warns at the first handler that is overdue.
 func (re *redelivery) explainTimeout() {
 	if !re.timedOut.Swap(true) {
-		re.log.Warn("a message is redelivered while its handler still runs: for long jobs, raise ConsumeTimeout or set it to -1",
+		re.log.Warn("a message is redelivered while its handler still runs: for long jobs, raise ConsumeTimeout or set it to -1; "+
+			"if the call hangs, give its context a timeout in the handler",
 			"timeout", re.cfg.ConsumeTimeout)
-	}
-}
-
-// overdueLoop sends back the messages that a handler has had for ConsumeTimeout. The handler's
-// result is then ignored. Java: ConsumeMessageConcurrentlyService.cleanExpireMsg.
-//
-// Differs: Java checks only every ConsumeTimeout, and only the 16 oldest messages of a queue.
-func (re *redelivery) overdueLoop() {
-	timer := time.NewTimer(re.cfg.ConsumeTimeout)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-re.tasks.ctx.Done():
-			return
-		}
-		now := time.Now()
-		next := re.endOverdue(now)
-		timer.Reset(next.Sub(now))
 	}
 }
 

@@ -104,6 +104,10 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 	}
 	if wp.cfg.timesOut() {
 		b.overdue = now.Add(max(wp.cfg.ConsumeTimeout, wp.cfg.Invisible))
+		for i := range b.msgs {
+			w.watch.records = append(w.watch.records, b.msgs[i].record)
+		}
+		w.watchLocked(b.overdue)
 	}
 	w.h, w.claimedAt, b.h.lastDelivery = b.h, now, now
 	b.h.running++

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // shared is what all parts of a run use. It never changes and has no methods.
@@ -63,7 +61,8 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.puller = &puller{shared: s, flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper}
 	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
 	r.workers = &workerPool{shared: s,
-		flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper, rebalance: rebalance}
+		flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper, rebalance: rebalance,
+		workers: make(map[*worker]bool), overdue: make(map[string]*overdueMessage)}
 	r.popper.asHandlerLocked = r.workers.spawnForLocked
 	starts := &startOffsets{shared: s, commits: r.commits, plans: make(map[string]topicStart)}
 	r.allocator = &allocator{shared: s, checked: make(map[string]checkedShares), absent: make(map[string]string), idle: make(map[string]bool)}
@@ -93,8 +92,8 @@ func (r *run) activate(joined outcome) {
 		r.tasks.spawn(r.workers.work)
 	}
 	r.tasks.spawn(r.redelivery.retryLoop)
-	if r.cfg.timesOut() && !r.cfg.Polled && r.cfg.Model == protocol.Clustering {
-		r.tasks.spawn(r.redelivery.overdueLoop)
+	if r.cfg.limitsCalls() {
+		r.tasks.spawn(r.workers.overdueLoop)
 	}
 	r.tasks.spawn(r.commits.loop)
 	if r.locks.enabled {

@@ -37,6 +37,8 @@ type workerPool struct {
 	// Guarded by queueTable.mu.
 	claimedWorkers int          // idle workers that pops in flight will occupy
 	deferred       []*heldQueue // popped queues that wait until a worker is not expected
+	workers        map[*worker]bool
+	overdue        map[string]*overdueMessage // by idOf
 }
 
 // worker is the state of one goroutine of the pool.
@@ -45,6 +47,7 @@ type worker struct {
 	h         *heldQueue
 	claimed   []taken // of h; empty if there is nothing to settle
 	claimedAt time.Time
+	watch     callWatch
 	inHandler bool
 	task      func() // instead of claimed: a pop, or the delivery of popped messages
 	refilled  bool   // it has last passed over popped messages, which it never does twice in a row
@@ -59,7 +62,10 @@ type worker struct {
 
 // work is the loop of one worker. It returns after halt.
 func (wp *workerPool) work() {
-	w := worker{pool: wp}
+	w := &worker{pool: wp}
+	wp.table.mu.Lock()
+	wp.workers[w] = true
+	wp.table.mu.Unlock()
 	defer w.exit()
 	for w.next(time.Now()) {
 		if task := w.task; task != nil {
@@ -77,6 +83,9 @@ func (w *worker) exit() {
 		w.fail(errGoexit)
 		w.pool.tasks.spawn(w.pool.work)
 	}
+	w.pool.table.mu.Lock()
+	delete(w.pool.workers, w)
+	w.pool.table.mu.Unlock()
 }
 
 // next acknowledges the previous claim and waits for the next. It returns false after halt. This
@@ -124,6 +133,12 @@ func (w *worker) next(now time.Time) bool {
 				continue
 			}
 			w.h, w.claimedAt = h, now
+			if wp.cfg.limitsCalls() {
+				for i := range w.claimed {
+					w.watch.records = append(w.watch.records, w.claimed[i].data)
+				}
+				w.watchLocked(now.Add(wp.cfg.ConsumeTimeout))
+			}
 			h.running++
 			h.lastDelivery = now
 			wp.tasks.handlers++
@@ -159,6 +174,7 @@ func (w *worker) ackLocked(claimed []taken) (n int64) {
 // releaseLocked ends a settled claim. The caller must call wakeLoops after unlocking.
 func (w *worker) releaseLocked() {
 	wp, h := w.pool, w.h
+	w.unwatchLocked()
 	clear(w.claimed)
 	w.claimed, w.h = w.claimed[:0], nil
 	h.running--
@@ -342,7 +358,7 @@ func (w *worker) call(msgs []*message.Ext) (err error) {
 		}
 		w.pool.stats.countCall(w.h.queue.Topic, len(msgs), w.claimedAt, err)
 	}()
-	err = w.pool.cfg.Handler(w.pool.tasks.handlerCtx, msgs)
+	err = w.handle(msgs)
 	judge(err, len(msgs)) // the error's methods may panic too, as those of a nil pointer do
 	w.inHandler = false
 	return err
