@@ -23,8 +23,8 @@
 //	queueLocks    locks an orderly consumer's queues          locks.go
 //	flowControl   limits the cache                            flow.go
 //
-// They share the queueTable, the taskGroup, the stats and the brokerCalls. A pulled message takes
-// this path:
+// They share the queueTable, the taskGroup, the stats, the failureLog and the brokerCalls. A pulled
+// message takes this path:
 //
 //	broker ── long poll ──> processQueue ── ready list ──> worker ──> Handler
 //	  ▲  ▲                    │  ▲  ▲                                  │  │
@@ -59,8 +59,8 @@
 // # Locks
 //
 // A run has one mutex, queueTable.mu. No code waits, uses a channel or calls user code under it.
-// The subscriptions, the pauseSet and the localOffsets have leaf mutexes, which may be taken under
-// it. Client.MasterAddr, MemberAddr and Current do not block and may be called under it.
+// The subscriptions, the pauseSet, the failureLog and the localOffsets have leaf mutexes, which may be
+// taken under it. Client.MasterAddr, MemberAddr and Current do not block and may be called under it.
 //
 // Two one-slot channels serialise requests: queueLocks.turn, and heldQueue.committing for each queue.
 //
@@ -68,7 +68,7 @@
 //
 // The taskGroup counts these, and Shutdown and Close wait for them:
 //
-//   - The rebalance, commit and retry loops, which exit at halt.
+//   - The rebalance, commit, retry and failureLog loops, which exit at halt.
 //   - In a clustering group, the lock loop of an orderly consumer or else the loop for
 //     ConsumeTimeout. The lock loop outlives halt until the last handler has returned.
 //   - One loop per held queue, and a second goroutine while it pulls from a slave in place of the master.

@@ -427,7 +427,7 @@ func (cm *committer) release(ctx context.Context, queues []*heldQueue) []failedC
 // commitNow commits h after a broker has moved it, or to store its wait. The loop repeats a commit that fails.
 func (cm *committer) commitNow(ctx context.Context, h *heldQueue) {
 	if err := cm.commit(ctx, h); err != nil && ctx.Err() == nil {
-		cm.log.Warn("offset not committed, trying again later", "queue", h.queue, "error", err)
+		cm.failures.Warn("offset not committed, trying again later", "queue", h.queue, "error", err)
 	}
 }
 

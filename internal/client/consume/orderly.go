@@ -53,11 +53,11 @@ func (w *worker) failInOrder(err error) {
 			n++
 		}
 		if dead := left[:n]; n > 0 {
-			wp.log.Warn("handler failed; the messages become dead letters",
+			wp.failures.Warn("handler failed; the messages become dead letters",
 				"queue", queue, "offset", dead[0].offset, "messages", n, "failures", dead[0].attempts, "error", err)
 		}
 		if again := left[n:]; len(again) > 0 {
-			wp.log.Warn("handler failed; the queue is blocked until the retry", "queue", queue, "offset", again[0].offset,
+			wp.failures.Warn("handler failed; the queue is blocked until the retry", "queue", queue, "offset", again[0].offset,
 				"messages", len(again), "failures", again[0].attempts, "delay", cmp.Or(v.wait().Round(time.Millisecond), wp.cfg.OrderlySuspend), "error", err)
 		}
 		w.deadLetterLeading()
@@ -87,7 +87,7 @@ func (w *worker) deadLetterLeading() {
 	for len(w.claimed) > 0 && w.claimed[0].dead {
 		t, waited := w.claimed[0], false
 		if wp.cfg.Model == protocol.Broadcasting {
-			wp.log.Warn("a message of a broadcasting group gets no further attempt and is skipped",
+			wp.failures.Warn("a message of a broadcasting group gets no further attempt and is skipped",
 				"queue", h.queue, "offset", t.offset, "failures", t.attempts, risk.Lost())
 		} else {
 			if !wp.locks.owns(h) { // it may be another member's
@@ -95,7 +95,7 @@ func (w *worker) deadLetterLeading() {
 			}
 			var err error
 			if waited, err = w.storeDeadLetter(t); err != nil {
-				wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", t.offset, "delay", wp.cfg.suspension(err), "error", err,
+				wp.failures.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", t.offset, "delay", wp.cfg.suspension(err), "error", err,
 					risk.Stalled())
 				return
 			}

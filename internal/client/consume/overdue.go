@@ -61,7 +61,7 @@ func (re *redelivery) endOverdue(now time.Time) (next time.Time) {
 	}
 	for _, o := range found {
 		re.explainTimeout()
-		re.log.Warn("handler exceeded ConsumeTimeout, sending its messages back",
+		re.failures.Warn("handler exceeded ConsumeTimeout, sending its messages back",
 			"queue", o.h.queue, "offset", o.first.offset, "messages", o.n, "timeout", re.cfg.ConsumeTimeout)
 	}
 	return earliest.Add(re.cfg.ConsumeTimeout)

@@ -217,7 +217,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 		pp.storeOutcome(ctx, h, pp.passOnOutcome(h, p))
 	}
 	if _, err := pp.acknowledge(ctx, sorted.finished, ackAtOnce); err != nil {
-		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
+		pp.failures.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
 	}
 	pp.stats.countPull(h.queue.Topic, len(msgs), time.Since(began))
 	pp.table.mu.Lock()

@@ -339,7 +339,7 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 	}
 	pp.count(&pp.stats.counters.Failed, len(rest))
 	limit := pp.retryLimit(ctx, h, rest[0])
-	pp.log.Warn("popped messages failed", "queue", rest[0].queue(), "offset", rest[0].Receipt.Offset,
+	pp.failures.Warn("popped messages failed", "queue", rest[0].queue(), "offset", rest[0].Receipt.Offset,
 		"messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries, limit), "error", handlerErr)
 	ordered := pp.cfg.popsInOrder(h.queue.Topic)
 	for i, p := range rest {
@@ -432,7 +432,7 @@ func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(contex
 }
 
 func (pp *popper) reportUnstored(h *heldQueue, err error) {
-	pp.log.Warn("the result of popped messages was not stored, they are redelivered after their invisible time", "queue", h.queue, "error", err)
+	pp.failures.Warn("the result of popped messages was not stored, they are redelivered after their invisible time", "queue", h.queue, "error", err)
 }
 
 // worthRepeating reports whether an acknowledgement or a change of a receipt may succeed later.

@@ -350,7 +350,7 @@ func TestRevokedQueueIsCommittedForItsNextOwner(t *testing.T) {
 		r.table.mu.Lock()
 		goroutines := r.tasks.goroutines
 		r.table.mu.Unlock()
-		assert.Equal(t, 20+4+2, goroutines, "workers, loops, one per queue held, the retry queue among them")
+		assert.Equal(t, 20+5+2, goroutines, "workers, loops, one per queue held, the retry queue among them")
 	})
 }
 

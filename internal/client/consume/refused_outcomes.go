@@ -125,7 +125,7 @@ func (ow *outcomeWaiter) add(h *heldQueue, o *handlerOutcome, refusal error) {
 	ow.addLocked(h, o)
 	ow.table.mu.Unlock()
 	if first {
-		ow.log.Warn("the broker refuses the outcome of a message; the request is repeated, and the handler is not",
+		ow.failures.Warn("the broker refuses the outcome of a message; the request is repeated, and the handler is not",
 			"queue", o.line.queue, "offset", o.offset, "error", refusal)
 	}
 }

@@ -10,13 +10,14 @@ import (
 
 // shared is what all parts of a run use. It never changes and has no methods.
 type shared struct {
-	cfg     *Config
-	log     *slog.Logger
-	subs    *subscriptions
-	brokers *brokerCalls
-	table   *queueTable
-	tasks   *taskGroup
-	stats   *stats
+	cfg      *Config
+	log      *slog.Logger
+	failures *failureLog // log, for what an outage repeats for each message
+	subs     *subscriptions
+	brokers  *brokerCalls
+	table    *queueTable
+	tasks    *taskGroup
+	stats    *stats
 }
 
 // run is the state of a Consumer from one Start to its end. It wires the parts, and orders their
@@ -47,6 +48,7 @@ type run struct {
 func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *pauseSet, now time.Time) *run {
 	s := shared{cfg: cfg, log: cfg.Logger.With("group", cfg.Group), subs: subs, table: newQueueTable(cfg, subs, pauses)}
 	s.brokers, s.tasks, s.stats = &brokerCalls{cfg: cfg, log: s.log}, newTaskGroup(base, cfg, &s.table.mu), &stats{began: now}
+	s.failures = newFailureLog(base, s.log)
 	r := &run{shared: s, closing: make(chan struct{}), stopped: make(chan struct{})}
 	r.flow = newFlowControl(s)
 	r.locks = newQueueLocks(s, r.flow)
@@ -96,6 +98,7 @@ func (r *run) activate(joined outcome) {
 		r.tasks.spawn(r.workers.overdueLoop)
 	}
 	r.tasks.spawn(r.commits.loop)
+	r.tasks.spawn(func() { r.failures.loop(r.tasks.ctx) })
 	if r.locks.enabled {
 		r.tasks.spawn(r.locks.renewLoop)
 	}

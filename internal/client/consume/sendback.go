@@ -197,7 +197,7 @@ func (re *redelivery) settle(b failedMessage, err error) {
 		node.Signal(re.sooner)
 	}
 	if kept {
-		re.log.Warn("send-back failed, the message will be retried locally", "queue", b.h.queue, "offset", b.t.offset, "delay", keepDelay, "error", err)
+		re.failures.Warn("send-back failed, the message will be retried locally", "queue", b.h.queue, "offset", b.t.offset, "delay", keepDelay, "error", err)
 	}
 	if err == nil && re.cfg.client.Cached(re.cfg.retryTopic) == nil {
 		re.rebalance() // the broker has created the retry topic by now
@@ -225,7 +225,7 @@ func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, v 
 	}
 	second := re.sendToRetry(ctx, q.BrokerName, first, re.fallbackFor(t, v, cause))
 	if second == nil {
-		re.log.Warn("send-back failed, sent the message to the retry topic instead", "queue", q, "offset", t.offset, "error", first)
+		re.failures.Warn("send-back failed, sent the message to the retry topic instead", "queue", q, "offset", t.offset, "error", first)
 		return nil
 	}
 	if lacksSpace(first) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"strings"
 	"sync/atomic"
@@ -484,7 +485,8 @@ func TestFailureIsLoggedWithItsAttemptAndDelayLevel(t *testing.T) {
 		boom, log := errors.New("boom"), new(lines)
 		errs := []error{boom, boom, RetryAfter(boom, 1), DeadLetter(boom)}
 		in := &inbox{fail: func(m *message.Ext) error { return errs[m.ReconsumeTimes] }}
-		e, _ := w.member("c1", in, func(c *Config) { c.Logger = log.logger() })
+		everyFailure := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		e, _ := w.member("c1", in, func(c *Config) { c.Logger = everyFailure })
 		start(t, e)
 		w.send(queueOf("a", 0), "x")
 		time.Sleep(time.Hour)

@@ -116,6 +116,7 @@ func (r *run) awaitExit(limit time.Duration) bool {
 // earlier commit that used up ctx; it explains a failure better than ctx's error.
 func (r *run) finish(ctx context.Context, wait bool, tried map[string]error) []failedCommit {
 	defer close(r.stopped)
+	defer r.failures.close()
 	defer r.tasks.cancelSettle()
 	r.tasks.cancelHandlers(protocol.ErrClosed)
 	if wait {

@@ -334,7 +334,7 @@ func (w *worker) setAside(bad []undecodable) (left []taken) {
 		if len(left) > 0 || !wp.locks.owns(h) {
 			left = append(left, u.taken)
 		} else if err := wp.redelivery.setAside(wp.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
-			wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", u.offset, "delay", wp.cfg.OrderlySuspend, "error", err,
+			wp.failures.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", u.offset, "delay", wp.cfg.OrderlySuspend, "error", err,
 				risk.Stalled())
 			left = append(left, u.taken)
 		} else {
@@ -354,7 +354,7 @@ func (w *worker) call(msgs []*message.Ext) (err error) {
 		if v := recover(); v != nil {
 			w.inHandler = false
 			err = fmt.Errorf("the handler panicked: %v", v)
-			w.pool.log.Error("consumer handler panicked", "queue", w.h.queue, "offset", offset, "panic", v, "stack", string(debug.Stack()))
+			w.pool.failures.Error("consumer handler panicked", "queue", w.h.queue, "offset", offset, "panic", v, "stack", string(debug.Stack()))
 		}
 		w.pool.stats.countCall(w.h.queue.Topic, len(msgs), w.claimedAt, err)
 	}()
@@ -377,7 +377,7 @@ func (w *worker) skip(done int, err error) {
 	w.releaseLocked()
 	wp.table.mu.Unlock()
 	w.wakeLoops()
-	wp.log.Warn("messages of a broadcasting group failed and are skipped", "queue", queue, "offset", first.offset, "messages", n, "error", err,
+	wp.failures.Warn("messages of a broadcasting group failed and are skipped", "queue", queue, "offset", first.offset, "messages", n, "error", err,
 		risk.Lost())
 }
 
@@ -428,10 +428,10 @@ func (w *worker) fail(err error) {
 	w.wakeLoops()
 	if retriesLocally {
 		node.Signal(wp.redelivery.sooner)
-		wp.log.Warn("a discarded transaction lacks space; it will be retried locally", "queue", queue, "offset", first.offset, "error", err)
+		wp.failures.Warn("a discarded transaction lacks space; it will be retried locally", "queue", queue, "offset", first.offset, "error", err)
 	} else if failed > 0 {
 		retries := int(message.View(first.data).ReconsumeTimes())
-		wp.log.Warn("handler failed; the messages are sent back to the broker", "queue", queue, "offset", first.offset,
+		wp.failures.Warn("handler failed; the messages are sent back to the broker", "queue", queue, "offset", first.offset,
 			"messages", failed, "attempt", retries+int(first.attempts)+1, v.logAttr(retries, wp.cfg.retryLimit()), "error", err)
 	}
 }

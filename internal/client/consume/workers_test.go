@@ -142,6 +142,8 @@ func TestPanickingHandlerIsAFailure(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		assert.Equal(t, []string{"x", "x", "y", "y"}, in.bodies())
+		assert.Equal(t, 1, countLines(log, "consumer handler panicked"))
+		time.Sleep(firstSummary)
 		assert.Equal(t, 2, countLines(log, "consumer handler panicked"))
 		assert.Contains(t, log.String(), "handler bug")
 		assert.Contains(t, log.String(), "workers_test.go", "with the stack")
