@@ -232,11 +232,18 @@ func RetryAfter(err error, delayLevel int) error { return consume.RetryAfter(err
 // Java: setDelayLevelWhenNextConsume(-1).
 func DeadLetter(err error) error { return consume.DeadLetter(err) }
 
+// DeadLetterFirst is DeadLetter for only the first failed message of a batch:
+// Done(3, DeadLetterFirst(err)) consumes three messages and gives up the fourth. The later ones count
+// as not tried. They are redelivered at once and use up no attempt, and an orderly consumer keeps
+// their order. If it is nested with DeadLetter, the outer one applies. A nil err stays nil.
+func DeadLetterFirst(err error) error { return consume.DeadLetterFirst(err) }
+
 // Done wraps a Handler's error to report that the first n messages of the batch were
 // consumed and the rest failed. n is clamped to the range from 0 to the batch size.
 //
 // It nests with DeadLetter, RetryIn and RetryAfter in any order: Done(2, DeadLetter(err))
-// consumes two messages and dead-letters the rest. Of two Done, the outer one applies.
+// consumes two messages and dead-letters the rest. DeadLetterFirst gives up only one. Of two Done,
+// the outer one applies.
 //
 // Unlike those, Done returns an error even for a nil err, so that the remaining
 // messages are not skipped. Java: ConsumeConcurrentlyContext.setAckIndex(n - 1).

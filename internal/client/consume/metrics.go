@@ -40,13 +40,14 @@ func (s *stats) countPull(topic string, n int, took time.Duration) {
 func (s *stats) countCall(topic string, n int, began time.Time, err error) {
 	m := s.of(topic)
 	took := time.Since(began)
-	done := judge(err, n).done
+	v := judge(err, n)
+	done := v.done
 	m.handlerTime.Observe(took)
 	if done == n {
 		m.consumed.Add(began.Add(took), int64(n), int64(took))
 		return
 	}
-	m.failed.Add(began.Add(took), int64(n-done), int64(took))
+	m.failed.Add(began.Add(took), int64(n-done-v.untried), int64(took))
 	if done > 0 {
 		m.consumed.Add(began.Add(took), int64(done), 0)
 	}

@@ -28,7 +28,7 @@ func (w *worker) failInOrder(err error) {
 	wp.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for i, t := range w.claimed[v.done:] {
-			if i > 0 && !v.dead { // only the first unfinished message has used up an attempt
+			if i > 0 && (!v.dead || v.untried > 0) { // only the first unfinished message has used up an attempt
 				if h.pq.stateOf(t) == slotTaken {
 					left = append(left, t)
 				}
@@ -39,7 +39,7 @@ func (w *worker) failInOrder(err error) {
 				left = append(left, t)
 			}
 		}
-		wp.stats.counters.Failed += int64(len(left))
+		wp.stats.counters.Failed += int64(max(len(left)-v.untried, 0))
 	}
 	w.claimed, h.lastFailure = left, err
 	if !cancelled && len(left) > 0 && !left[0].dead {
@@ -56,7 +56,7 @@ func (w *worker) failInOrder(err error) {
 			wp.failures.Warn("handler failed; the messages become dead letters",
 				"queue", queue, "offset", dead[0].offset, "messages", n, "failures", dead[0].attempts, "error", err)
 		}
-		if again := left[n:]; len(again) > 0 {
+		if again := left[n:]; len(again) > 0 && v.untried == 0 {
 			wp.failures.Warn("handler failed; the queue is blocked until the retry", "queue", queue, "offset", again[0].offset,
 				"messages", len(again), "failures", again[0].attempts, "delay", cmp.Or(v.wait().Round(time.Millisecond), wp.cfg.OrderlySuspend), "error", err)
 		}
@@ -65,7 +65,13 @@ func (w *worker) failInOrder(err error) {
 	if saves {
 		wp.commits.commitNow(wp.tasks.settleCtx, h)
 	}
-	w.suspend(!cancelled)
+	continuesAtOnce := v.untried > 0 && len(w.claimed) > 0 && !w.claimed[0].dead
+	if continuesAtOnce {
+		wp.table.mu.Lock()
+		h.pq.back()
+		wp.table.mu.Unlock()
+	}
+	w.suspend(!cancelled && !continuesAtOnce)
 }
 
 // retries returns the earlier failures of a message of q in its group. Those in the record of a

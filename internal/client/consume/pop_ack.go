@@ -337,6 +337,7 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 		pp.handBack(ctx, h, rest)
 		return false
 	}
+	rest, notTried := rest[:len(rest)-v.untried], rest[len(rest)-v.untried:]
 	pp.count(&pp.stats.counters.Failed, len(rest))
 	limit := pp.retryLimit(ctx, h, rest[0])
 	pp.failures.Warn("popped messages failed", "queue", rest[0].queue(), "offset", rest[0].Receipt.Offset,
@@ -358,6 +359,18 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 			pp.storeOutcome(ctx, h, pp.delayOutcome(h, p, v, protocol.ChangeInvisibleTimeRequest{LastError: reasonOf(handlerErr)}))
 		}
 		earlier = settlementUnknown
+	}
+	var whole []Popped
+	for _, p := range notTried {
+		if client.IsBatchItem(p.record) { // a hand-back would repeat the dead letter of its record
+			earlier = max(earlier, pp.storeOutcome(ctx, h, pp.copyOutcome(h, p, verdict{level: 1}, handlerErr)))
+		} else {
+			whole = append(whole, p)
+		}
+	}
+	if len(whole) > 0 {
+		pp.handBack(ctx, h, whole)
+		return false
 	}
 	return earlier == settlementStored
 }

@@ -28,13 +28,13 @@ import (
 //   - count and bytes are those of the entries that are not done: a message on
 //     its way back to its broker is unfinished until that is acknowledged.
 //   - A handler's result counts for the delivery it was called with: attempts
-//     grows before a message is taken again.
+//     grows before a message is taken again while a handler may have it.
 type processQueue struct {
 	slots  []slot // length 0 or a power of two; entry s is at s & (len-1)
 	head   uint64
 	cursor uint64
 	tail   uint64
-	again  []uint64 // failed and due, first come first taken
+	again  []uint64 // failed and due, or not tried; first come first taken
 	end    int64    // everything below was received or needs no delivery
 	epoch  int64    // of the broker's log in which end counts; 0 = unknown
 	count  int
@@ -205,6 +205,14 @@ func (p *processQueue) back() {
 		}
 	}
 	p.cursor = p.head
+}
+
+// untake makes a taken message ready again, unless the delivery is outdated. Its handler must have returned.
+func (p *processQueue) untake(t taken) {
+	if p.stateOf(t) == slotTaken {
+		p.at(t.seq).state = slotReady
+		p.again = append(p.again, t.seq)
+	}
 }
 
 // failed counts a failed delivery of a taken message, which stays taken; dead means that no handler

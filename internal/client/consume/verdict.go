@@ -39,7 +39,15 @@ func DeadLetter(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &deadLetter{err}
+	return &deadLetter{err: err}
+}
+
+// DeadLetterFirst is DeadLetter for the first failed message. The later ones count as not tried.
+func DeadLetterFirst(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &deadLetter{err: err, onlyFirst: true}
 }
 
 // Done reports that the first n messages of a call are consumed and the others failed with err.
@@ -87,7 +95,10 @@ func (e *retryAfter) Error() string {
 }
 func (e *retryAfter) Unwrap() error { return e.err }
 
-type deadLetter struct{ err error }
+type deadLetter struct {
+	err       error
+	onlyFirst bool
+}
 
 func (e *deadLetter) Error() string { return fmt.Sprintf("%v (dead letter)", e.err) }
 func (e *deadLetter) Unwrap() error { return e.err }
@@ -116,6 +127,8 @@ type verdict struct {
 	level int       // requested for the others; 0 derives it from their attempts
 	dead  bool      // the others become dead letters
 	due   time.Time // of their retry; zero leaves it to level
+
+	untried int // number of trailing messages that have not failed, and are redelivered at once
 
 	unhandled bool // no handler got the messages, so a group without retry queues must not drop them
 }
@@ -168,8 +181,9 @@ func delayLevel(requested, retries int) int {
 // judge reads err for a call of n messages. The order in which DeadLetter,
 // RetryAfter and Done are nested does not matter: Done(2, DeadLetter(err)) and
 // DeadLetter(Done(2, err)) both mean two consumed messages and the others dead
-// letters. DeadLetter outweighs RetryAfter and RetryIn, which are of one kind. Of two of the
-// same kind the outer one counts. A count outside of 0 to n is the nearest within.
+// letters. DeadLetter outweighs RetryAfter and RetryIn, which are of one kind. So are DeadLetter
+// and DeadLetterFirst. Of two of the same kind the outer one counts.
+// A count outside of 0 to n is the nearest within.
 func judge(err error, n int) verdict {
 	if err == nil {
 		return verdict{done: n}
@@ -183,6 +197,9 @@ func judge(err error, n int) verdict {
 	switch {
 	case errors.As(err, &dead):
 		v.dead = true
+		if dead.onlyFirst {
+			v.untried = max(n-v.done-1, 0)
+		}
 	case errors.As(err, &after):
 		v.level = max(after.level, 0)
 		if after.wait > 0 {

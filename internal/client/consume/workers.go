@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
 
@@ -394,6 +395,9 @@ func (w *worker) fail(err error) {
 	if v.done == len(w.claimed) {
 		return // next acknowledges it
 	}
+	if v.untried > 0 {
+		w.untakeLast(v.untried)
+	}
 	cancelled := wp.tasks.handlerCtx.Err() != nil
 	if wp.cfg.Model == protocol.Broadcasting && !cancelled {
 		w.skip(v.done, err)
@@ -434,6 +438,18 @@ func (w *worker) fail(err error) {
 		wp.failures.Warn("handler failed; the messages are sent back to the broker", "queue", queue, "offset", first.offset,
 			"messages", failed, "attempt", retries+int(first.attempts)+1, v.logAttr(retries, wp.cfg.retryLimit()), "error", err)
 	}
+}
+
+// untakeLast leaves the last n messages of a claim to the next free worker.
+func (w *worker) untakeLast(n int) {
+	w.pool.table.mu.Lock()
+	defer w.pool.table.mu.Unlock()
+	keep := len(w.claimed) - n
+	for _, t := range w.claimed[keep:] {
+		w.h.pq.untake(t)
+	}
+	w.claimed = slices.Delete(w.claimed, keep, len(w.claimed))
+	w.pool.table.offerLocked(w.h)
 }
 
 // awaitHandlers waits until no handler of a retiring topic runs, or the run halts. If ctx ends

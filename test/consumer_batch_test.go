@@ -1,0 +1,75 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+func TestDeadLetterFirstGivesUpOneMessageOfABatch(t *testing.T) {
+	t.Parallel()
+	kinds := maps.Clone(consumerKinds)
+	kinds["broadcasting"] = pocketmq.ConsumerConfig{Model: pocketmq.Broadcasting}
+	kinds["orderly broadcasting"] = pocketmq.ConsumerConfig{Model: pocketmq.Broadcasting, Orderly: true}
+	poison := []string{"0", "13", "14", "39"}
+	for kind, cfg := range kinds {
+		t.Run(kind, func(t *testing.T) {
+			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
+				var in inbox
+				cfg := cfg
+				cfg.Group, cfg.Subscriptions, cfg.From = "G", all("T"), pocketmq.FromFirstOffset
+				cfg.BatchSize, cfg.MaxReconsume = 16, pocketmq.NoRetries
+				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					for i, m := range msgs {
+						in.put("", msgs[i:i+1])
+						if slices.Contains(poison, string(m.Body)) {
+							return pocketmq.Done(i, pocketmq.DeadLetterFirst(fmt.Errorf("poison %s", m.Body)))
+						}
+					}
+					return nil
+				}
+				publishRange(t, c, cfg, 0, 40)
+				co := consumer(t, c, cfg)
+				time.Sleep(500 * time.Millisecond)
+				assert.Equal(t, numbers(40), in.bodies(), "the others do not wait")
+
+				time.Sleep(5 * time.Minute)
+				require.Equal(t, numbers(40), in.bodies())
+				for i, a := range in.arrivals() {
+					assert.Zero(t, a.msg.ReconsumeTimes, "message %s", a.msg.Body)
+					if cfg.Orderly || cfg.LiteTopics {
+						assert.Equal(t, strconv.Itoa(i), string(a.msg.Body))
+					}
+				}
+				status := co.Status()
+				assert.EqualValues(t, 36, status.Consumed)
+				assert.EqualValues(t, 4, status.Failed)
+				if cfg.Model == pocketmq.Broadcasting {
+					return
+				}
+				var dead []string
+				for _, m := range mqtest.DeadLetters(t, c, "G") {
+					dead = append(dead, string(m.Body))
+					assert.Equal(t, "poison "+string(m.Body), m.LastError())
+				}
+				assert.ElementsMatch(t, poison, dead)
+			})
+		})
+	}
+}
+
+func TestDeadLetterFirstOfNilIsNil(t *testing.T) {
+	assert.NoError(t, pocketmq.DeadLetterFirst(nil))
+	assert.ErrorIs(t, pocketmq.DeadLetterFirst(errTrial), errTrial)
+}
