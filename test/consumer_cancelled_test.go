@@ -40,7 +40,9 @@ func TestAStopThatCancelsAHandlerRepeatsNoFinishedMessage(t *testing.T) {
 	stops := map[string]func(context.Context, *pocketmq.Cluster, *pocketmq.Consumer) error{
 		"Shutdown":         func(ctx context.Context, _ *pocketmq.Cluster, co *pocketmq.Consumer) error { return co.Shutdown(ctx) },
 		"Cluster.Shutdown": func(ctx context.Context, c *pocketmq.Cluster, _ *pocketmq.Consumer) error { return c.Shutdown(ctx) },
-		"Unsubscribe":      func(ctx context.Context, _ *pocketmq.Cluster, co *pocketmq.Consumer) error { return co.Unsubscribe(ctx, "T") },
+		"Unsubscribe": func(ctx context.Context, _ *pocketmq.Cluster, co *pocketmq.Consumer) error {
+			return co.Unsubscribe(ctx, "T")
+		},
 	}
 	for name, stopWith := range stops {
 		t.Run(name, func(t *testing.T) {
