@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 func TestDeadLetterFirstGivesUpOneMessageOfABatch(t *testing.T) {
@@ -64,6 +65,45 @@ func TestDeadLetterFirstGivesUpOneMessageOfABatch(t *testing.T) {
 					assert.Equal(t, "poison "+string(m.Body), m.LastError())
 				}
 				assert.ElementsMatch(t, poison, dead)
+			})
+		})
+	}
+}
+
+func TestTheRestOfAnOrderedBatchWaitsForARefusedDeadLetter(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"orderly", "orderly pop", "lite topics"} {
+		t.Run(kind, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				var in inbox
+				cfg := consumerKinds[kind]
+				cfg.Group, cfg.Subscriptions, cfg.BatchSize = "G", all("T"), 8
+				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					for i, m := range msgs {
+						in.put("", msgs[i:i+1])
+						if string(m.Body) == "2" {
+							return pocketmq.Done(i, pocketmq.DeadLetterFirst(errTrial))
+						}
+					}
+					return nil
+				}
+				publishRange(t, c, cfg, 0, 8)
+				sendBacks := c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Err: pocketmq.ErrBrokerBusy})
+				sends := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: pocketmq.ErrBrokerBusy})
+				consumer(t, c, cfg)
+				time.Sleep(3 * time.Minute)
+				assert.Equal(t, numbers(3), in.bodies())
+
+				sendBacks.Remove()
+				sends.Remove()
+				time.Sleep(time.Minute)
+				require.Equal(t, numbers(8), in.bodies())
+				for i, a := range in.arrivals() {
+					assert.Equal(t, strconv.Itoa(i), string(a.msg.Body))
+					assert.Zero(t, a.msg.ReconsumeTimes)
+				}
+				assert.Len(t, mqtest.DeadLetters(t, c, "G"), 1)
 			})
 		})
 	}
