@@ -33,7 +33,8 @@ type SimpleConsumerConfig struct {
 	LightParent   string
 
 	// InvisibleDuration is how long a received message is hidden from the group, unless
-	// Receive is given another duration [60 s].
+	// Receive is given another duration [60 s]. Unlike the default, a set value outlasts the
+	// restart of an embedded cluster; see StartCluster.
 	InvisibleDuration time.Duration
 
 	// Orderly delivers nothing more from a queue until the messages received from it are
@@ -86,6 +87,7 @@ func newSimpleConsumer(cfg SimpleConsumerConfig, events *emitter) (*SimpleConsum
 		InflateLimit: cfg.InflateLimit, Timings: cfg.Timings, Logger: cfg.Logger,
 	}
 	shared.checkShared(&p)
+	invisibleIsSet := cfg.InvisibleDuration != 0
 	checkInvisible(&p, &cfg.InvisibleDuration)
 	cfg.Timings.validate(&p)
 	if err := p.err(); err != nil {
@@ -94,6 +96,7 @@ func newSimpleConsumer(cfg SimpleConsumerConfig, events *emitter) (*SimpleConsum
 	c := &SimpleConsumer{group: cfg.Group, invisible: cfg.InvisibleDuration}
 	shared.initShared(&c.impl, "simple consumer", events, consume.Config{
 		Polled: true, Pop: true, PopInOrder: cfg.Orderly, MaxReconsume: consume.GroupMaximum, CloseTimeout: node.CloseTimeout,
+		InvisibleIsSet: invisibleIsSet,
 	})
 	return c, nil
 }

@@ -299,7 +299,7 @@ func TestASavedReceiptOfAnEarlierRunStillAcknowledges(t *testing.T) {
 	})
 }
 
-func TestOnlyADurationPassedToReceiveOutlastsARestart(t *testing.T) {
+func TestADurationPassedToReceiveOutlastsARestartUnlikeTheDefault(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cfg := jobsCluster(t)
 		c := run(t, cfg)

@@ -111,11 +111,12 @@ func (s *Service) NextDue() (next time.Time) {
 // immuneUntil returns the earliest time of a transaction's first check.
 func (s *Service) immuneUntil(e logstate.Entry, v message.View) time.Time {
 	immunity, own := ownImmunity(v)
-	if !own && s.isOrphan(e, v) {
-		return time.UnixMilli(v.StoreTime()).Add(-s.ScanInterval) // overdue
-	}
 	if !own {
 		immunity = s.Immunity.Get()
+	}
+	isDefault := !own && immunity == s.Log.Env.Policy.TransactionImmunity
+	if isDefault && s.isOrphan(e, v) {
+		return time.UnixMilli(v.StoreTime()).Add(-s.ScanInterval) // overdue
 	}
 	began := time.UnixMilli(v.StoreTime())
 	if time.Until(began) > storage.ClockSlack { // the clock was set back, and store times do not follow it

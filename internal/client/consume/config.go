@@ -65,6 +65,7 @@ type Config struct {
 	LiteTopics       bool            // with PopInOrder: it pops the lite topics of its topic, not that topic's queues
 	AckEach          func() bool     // reports whether workers must not share acknowledgements now; may be nil
 	Invisible        time.Duration   // of the messages that workers pop, and of each renewal
+	InvisibleIsSet   bool            // by the application, so that it outlasts the run; see package lastrun
 	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure
 
 	Concurrency   int // workers; at least 1, or 0 with Polled. Java: consumeThreadMax

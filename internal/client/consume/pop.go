@@ -189,6 +189,9 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 	pp.table.mu.Lock()
 	f := h.filter
 	pp.table.mu.Unlock()
+	if pp.cfg.InvisibleIsSet {
+		ctx = lastrun.WithLasting(ctx)
+	}
 	var resp *protocol.PopMessageResponse
 	began := time.Now()
 	err := pp.callPopping(ctx, h.queue, popTimeout, func(ctx context.Context, conn protocol.Conn, liteClient string) (err error) {

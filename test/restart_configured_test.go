@@ -1,0 +1,69 @@
+package pocketmq_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+func TestAConfiguredInvisibleDurationOutlastsARestart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := jobsCluster(t)
+		simple := pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: all("T"), InvisibleDuration: time.Hour}
+		c := run(t, cfg)
+		mqtest.Publish(t, c, text("T", "job"))
+		co, err := c.StartSimpleConsumer(t.Context(), simple)
+		require.NoError(t, err)
+		got, err := co.Receive(t.Context(), 1, 0)
+		require.NoError(t, err)
+		stop(t, c)
+
+		co, err = run(t, cfg).StartSimpleConsumer(t.Context(), simple)
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err = co.Receive(ctx, 1, 0)
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.NoError(t, co.Ack(t.Context(), got...))
+	})
+}
+
+func TestTheConfiguredInvisibleDurationOfAPushConsumerOutlastsARestart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := jobsCluster(t)
+		worker := pocketmq.ConsumerConfig{Pop: true, InvisibleDuration: time.Hour}
+		c := run(t, cfg)
+		mqtest.Publish(t, c, text("T", "job"))
+		due := time.Now().Add(time.Hour)
+		worker.From = pocketmq.FromFirstOffset
+		require.Len(t, resumed(t, c, worker), 1)
+		killCluster(t, c)
+		var in inbox
+		consumer(t, run(t, cfg), endlessWorker(worker, &in))
+		sleepUntil(due.Add(resumeTime))
+		require.Len(t, in.arrivals(), 1)
+		assert.WithinRange(t, in.arrivals()[0].at, due, due.Add(resumeTime))
+	})
+}
+
+func TestAConfiguredTransactionImmunityOutlastsARestart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := jobsCluster(t)
+		cfg.Timings.TransactionImmunity = time.Hour
+		c := run(t, cfg)
+		transacting(t, c, true)
+		killCluster(t, c)
+		c = run(t, cfg)
+		transacting(t, c, false)
+		time.Sleep(59 * time.Minute)
+		assert.Empty(t, mqtest.Messages(t, c, "T"))
+		time.Sleep(3 * time.Minute)
+		assert.Len(t, mqtest.Messages(t, c, "T"), 1)
+	})
+}
