@@ -296,8 +296,8 @@ func (b *Broker) wireCatchUp() {
 // wireStorageHooks passes the store's events and queries to the features.
 func (b *Broker) wireStorageHooks() {
 	b.storage.SetHooks(storage.Hooks{
-		CompactionDue: b.compact.Due,
-		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
+		CompactionDue: b.compact.Due, Moved: b.movedMessage,
+		Written: b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
 		Rules: b.retention.Rules, SaveRules: b.retention.SaveRules, Released: b.replica.Released, HasRetentions: b.retention.HasRetentions,
 		CarryDue: b.compact.CarryDue, RemovedRanges: b.retention.RemovedRanges, Pins: b.pins, MovePins: b.movePins,
 		WhyFull: func() string { return strings.TrimPrefix(b.retention.WhyFull()+b.catchUp.WhyHeld(), "; ") },
@@ -339,7 +339,7 @@ func (b *Broker) wireLogState() *logstate.Log {
 		env: b.env, levels: cfg.Store.DelayLevels, flushTimeout: cfg.Store.FlushTimeout,
 		log: levels, state: delay.NewState(levels, b.meta.Delays),
 	}
-	b.timers = timer.New(b.mux, log, b.timerState)
+	b.timers = timer.New(b.mux, log, b.timerState, cfg.Store.DelayLevels)
 	b.transactions = txn.New(b.mux, txn.Config{
 		ScanInterval: cfg.TransactionScan, Immunity: settings.NewValue(cfg.TransactionImmunity), MaxChecks: settings.NewValue(cfg.TransactionMaxChecks),
 		Log: log, State: new(txn.State), Members: b.members, Events: cfg.Events, AwaitResume: b.gate.Pass, Shift: b.shifts.Since,

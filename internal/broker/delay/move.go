@@ -47,7 +47,11 @@ func (s *Service) moveSome(level int, upTo int64) (more bool, _ error) {
 		due[i] = s.schedule.levels[level].due(due[i], time.Now().UnixMilli())
 	}
 	s.mu.Unlock()
-	asTimer := func(r *message.Record, offset int64) { s.log.AsTimer(r, positions[offset-next], due[offset-next]) }
+	asTimer := func(r *message.Record, waiting message.View) {
+		i := waiting.QueueOffset() - next
+		r.StoreHost = waiting.StoreHost() // part of its offset message ID
+		s.log.AsTimer(r, positions[i], due[i])
+	}
 	end, err := s.forward(level, next, min(n, len(due)), asTimer, s.log.Move)
 	return end > next, err
 }

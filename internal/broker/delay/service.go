@@ -222,7 +222,7 @@ func (s *Service) deliver(level int) (next, then int64, err error) {
 	if n == 0 {
 		return next, then, nil
 	}
-	if s.log.MayFollowTimer(due[0]) {
+	if s.log.MayFollowTimer(min(due[0], time.Now().UnixMilli())) { // a shortened level is due before its stored time
 		return next, time.Now().Add(timerPause).UnixMilli(), nil
 	}
 	end, err := s.forward(level, next, n, nil, s.log.Append)
@@ -234,7 +234,7 @@ func (s *Service) deliver(level int) (next, then int64, err error) {
 
 // forward takes up to n messages from offset next on out of a level, and passes their deliveries
 // to write. change, if not nil, changes each before. It returns the level's new offset.
-func (s *Service) forward(level int, next int64, n int, change func(r *message.Record, offset int64), write writer) (int64, error) {
+func (s *Service) forward(level int, next int64, n int, change func(r *message.Record, waiting message.View), write writer) (int64, error) {
 	records, end, err := s.log.Records(level, next, n, maxRoundBytes)
 	if err != nil {
 		return next, err
@@ -261,7 +261,7 @@ func (s *Service) forward(level int, next int64, n int, change func(r *message.R
 			continue
 		}
 		if change != nil {
-			change(&r, v.QueueOffset())
+			change(&r, v)
 		}
 		if !batch.fits(&r) {
 			if err := s.append(level, &batch, v.QueueOffset(), write); err != nil {

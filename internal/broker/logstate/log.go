@@ -1,6 +1,7 @@
 package logstate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -144,7 +145,7 @@ func (l *Log) appendBatches(records []message.Record, optionsOf func(*message.Re
 			return fits && r.Topic == topic && r.QueueID == queue && r.QueueOffset == number
 		}
 		for ; len(records) > 0 && joins(&records[0]); records = records[1:] {
-			records[0].StoreHost = l.Addr
+			records[0].StoreHost = cmp.Or(records[0].StoreHost, l.Addr) // a moved timer keeps its own
 			l.inheritDurable(&records[0])
 			if err := batch.Add(&records[0]); err != nil {
 				return written, err

@@ -16,6 +16,9 @@ import (
 // broker's own state records, which are rolled back and have a mark, are no messages.
 func (s *Storage) Message(position int64) (message.View, error) {
 	record, err := s.Store().Record(position)
+	if hooks := s.hooks.Load(); errors.Is(err, store.ErrNoRecord) && hooks != nil && hooks.Moved != nil {
+		return hooks.Moved(position)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -45,6 +46,8 @@ type Hooks struct {
 	RemovedRanges func(store.DeletionReason, map[store.QueueID][]store.Range) (allowed bool)
 	// WhyFull returns what holds the space and how to free it, or "".
 	WhyFull func() string
+	// Moved returns the waiting message that was first stored at a position, or store.ErrNoRecord. Message calls it.
+	Moved func(position int64) (message.View, error)
 }
 
 // recordOverhead is an upper bound of a record's size without its body, in bytes.

@@ -25,15 +25,16 @@ const (
 
 // Service is the replication.MasterService that delivers timers. It also serves recalls.
 type Service struct {
-	log   *logstate.Log
-	state *State
-	lock  slowlock.Mutex         // covers all timers; see logstate.Log
-	thaw  atomic.Pointer[func()] // of the last Freeze; idempotent
+	log    *logstate.Log
+	state  *State
+	levels []time.Duration        // of the delay levels; not empty
+	lock   slowlock.Mutex         // covers all timers; see logstate.Log
+	thaw   atomic.Pointer[func()] // of the last Freeze; idempotent
 }
 
 // New registers the recall handler with mux.
-func New(mux node.Mux, log *logstate.Log, state *State) *Service {
-	s := &Service{log: log, state: state, lock: slowlock.New()}
+func New(mux node.Mux, log *logstate.Log, state *State, levels []time.Duration) *Service {
+	s := &Service{log: log, state: state, levels: levels, lock: slowlock.New()}
 	node.Handle(mux, s.recall, access.Publish, node.MasterOnly)
 	return s
 }
@@ -46,6 +47,7 @@ func (s *Service) Start(tasks *node.Tasks) {
 	if s.log.Storage.ReadOnly() || s.log.Err() != nil {
 		return
 	}
+	s.state.beginLimit(time.Now())
 	s.log.RestoreTopics(s.state.Topics())
 	tasks.Go((&worker{Service: s}).run)
 }
@@ -75,6 +77,7 @@ func (s *Service) Exclusively(ctx context.Context, f func() error) error {
 	if err := s.log.CatchUp(ctx); err != nil {
 		return err
 	}
+	s.limitToLevels()
 	return f()
 }
 
@@ -169,6 +172,9 @@ func (w *worker) takeDue() (records []message.Record, next int64) {
 		v, err := w.log.Read(position)
 		if err == nil {
 			rec, err = w.log.Delivery(v, 0)
+		}
+		if err == nil && levelOf(v) > 0 {
+			removeDueTime(&rec)
 		}
 		if err == nil {
 			records, bytes = append(records, rec), bytes+len(v)

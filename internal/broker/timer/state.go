@@ -23,6 +23,7 @@ type State struct {
 	byHash hashIndex
 
 	delivering     bool  // a round has taken timers and not yet appended them
+	limitFrom      int64 // see beginLimit; 0 = no limit is pending
 	advancedMillis int64 // milliseconds of all Advance calls
 }
 

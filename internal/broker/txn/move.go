@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // A producer names its transaction by the position of the prepared record, so that position stays
@@ -96,6 +97,15 @@ func (s *Service) read(position int64) (message.View, error) {
 	rec.StoreTime, rec.StoreHost = firstStored(v)
 	rec.Properties = string(message.AppendWithout(nil, rec.Properties, propMoved))
 	return message.AppendRecord(nil, &rec)
+}
+
+// Moved returns the open transaction that has moved from a position, as it was stored there. Its
+// errors are the store's.
+func (s *Service) Moved(position int64) (message.View, error) {
+	if s.State.StoredAt(position) == position {
+		return nil, store.ErrNoRecord
+	}
+	return s.read(position)
 }
 
 // shift returns by how many milliseconds a transaction was fast-forwarded since it was stored or moved.
