@@ -139,17 +139,21 @@ func writeOrphans(t *testing.T, dir string, group pocketmq.BrokerGroup) fixture 
 	f, ctx := startFixture(t, dir, group), t.Context()
 	require.NoError(t, f.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "jobs", ReadQueues: 1}))
 	co, err := f.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{
-		Group: "workers", Subscriptions: map[string]pocketmq.Filter{"jobs": {}}, From: pocketmq.FromFirstOffset, InvisibleDuration: time.Hour,
+		Group: "workers", Subscriptions: map[string]pocketmq.Filter{"jobs": {}}, From: pocketmq.FromFirstOffset,
 	})
 	require.NoError(t, err)
-	receive := func(body string, invisible time.Duration) {
-		f.send(pocketmq.Message{Topic: "jobs", Body: []byte(body)})
-		got, err := co.Receive(ctx, 1, invisible)
-		require.NoError(t, err)
-		require.Len(t, got, 1)
-	}
-	receive("orphaned", 0)
-	receive("lasting", time.Hour)
+	conn, err := f.Transport().DialBroker(ctx, protocol.Dial{Node: "probe", Addr: f.Master("broker-a").Addr()})
+	require.NoError(t, err)
+	defer conn.Close()
+	f.send(pocketmq.Message{Topic: "jobs", Body: []byte("orphaned")})
+	pop := &protocol.PopMessageRequest{Group: "workers", Topic: "jobs", MaxMessages: 1, Invisible: time.Hour, Expression: "*"}
+	popped, err := protocol.Call(ctx, protocol.FromBrokerConn(conn), pop) // a consumer's hour would be a requested one
+	require.NoError(t, err)
+	require.Len(t, popped.Records, 1)
+	f.send(pocketmq.Message{Topic: "jobs", Body: []byte("lasting")})
+	got, err := co.Receive(ctx, 1, time.Hour)
+	require.NoError(t, err)
+	require.Len(t, got, 1)
 	require.NoError(t, co.Close())
 	return f
 }
