@@ -112,8 +112,8 @@ const clusterLabel = "pocketmq-cluster"
 //
 // If the previous run on ClusterConfig.Dir was in memory and had no Service, its clients have ended with it.
 // The messages that they had popped are then redelivered at once, and their open transactions are checked
-// as soon as a producer of the group runs. Waits that the program had requested stay. So do an
-// InvisibleDuration that it has set, and a Timings.TransactionImmunity other than the default.
+// as soon as a producer of the group runs. Waits that the program had requested stay. So do a
+// SimpleConsumerConfig.InvisibleDuration that it has set, and a Timings.TransactionImmunity other than the default.
 //
 // If another cluster runs one of its brokers in ClusterConfig.Dir, it returns ErrInUse and changes nothing.
 func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {

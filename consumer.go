@@ -46,7 +46,6 @@ func NewConsumer(cfg ConsumerConfig) (*Consumer, error) { return newConsumer(cfg
 
 func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*Consumer, error) {
 	growPulls := cfg.PullBatchSize == 0
-	invisibleIsSet := cfg.InvisibleDuration != 0
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
@@ -57,7 +56,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*C
 		MaxCached: cfg.MaxCached, MaxCachedBytes: cfg.MaxCachedBytes, MaxCachedTotal: cfg.MaxCachedTotal, MaxSpan: cfg.MaxSpan,
 		MaxReconsume: maxReconsume(cfg.MaxReconsume), ConsumeTimeout: cfg.ConsumeTimeout, CloseTimeout: cfg.CloseTimeout,
 		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, PopInOrder: cfg.Pop && cfg.Orderly, Invisible: cfg.InvisibleDuration,
-		InvisibleIsSet: invisibleIsSet, LiteTopics: cfg.LiteTopics,
+		LiteTopics: cfg.LiteTopics,
 		AckEach: func() bool { // a fault acts on the acknowledgement of one handler call
 			return faults.SelectsCode(protocol.CodeAckMessage) || cfg.BatchSize > 1 && faults.SelectsCode(protocol.CodeBatchAck)
 		},

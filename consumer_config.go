@@ -207,8 +207,7 @@ type ConsumerConfig struct {
 	BrokerAssignment bool
 	// InvisibleDuration is how long a popped message stays hidden if its consumer is lost. It is
 	// renewed while the handler runs, up to ConsumeTimeout or its own length if that is longer. It is at
-	// most 24 h [60 s; 15 s with LiteTopics] (popInvisibleTime). Unlike the default, a set value
-	// outlasts the restart of an embedded cluster; see StartCluster.
+	// most 24 h [60 s; 15 s with LiteTopics] (popInvisibleTime).
 	InvisibleDuration time.Duration
 
 	Concurrency    int   // handlers running at once [20] (consumeThreadMax)

@@ -34,24 +34,6 @@ func TestAConfiguredInvisibleDurationOutlastsARestart(t *testing.T) {
 	})
 }
 
-func TestTheConfiguredInvisibleDurationOfAPushConsumerOutlastsARestart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := jobsCluster(t)
-		worker := pocketmq.ConsumerConfig{Pop: true, InvisibleDuration: time.Hour}
-		c := run(t, cfg)
-		mqtest.Publish(t, c, text("T", "job"))
-		due := time.Now().Add(time.Hour)
-		worker.From = pocketmq.FromFirstOffset
-		require.Len(t, resumed(t, c, worker), 1)
-		killCluster(t, c)
-		var in inbox
-		consumer(t, run(t, cfg), endlessWorker(worker, &in))
-		sleepUntil(due.Add(resumeTime))
-		require.Len(t, in.arrivals(), 1)
-		assert.WithinRange(t, in.arrivals()[0].at, due, due.Add(resumeTime))
-	})
-}
-
 func TestAConfiguredTransactionImmunityOutlastsARestart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cfg := jobsCluster(t)

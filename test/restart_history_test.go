@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	restartName     = "restarted" // of the topic and the groups
-	restartRuns     = 5
-	restartQueues   = 2
-	restartImmunity = time.Minute // the default, which alone does not outlast a run
+	restartName      = "restarted" // of the topic and the groups
+	restartRuns      = 5
+	restartQueues    = 2
+	restartInvisible = time.Minute // also the default TransactionImmunity; any other outlasts a run
 )
 
 // restartPhase continues a history with short runs of the whole cluster, which are killed, closed or shut
@@ -68,7 +68,7 @@ func runRestartPhase(t *testing.T, rec *testenv.Run, c *pocketmq.Cluster, cfg po
 	stop(t, c)
 	cfg.Groups = slices.Clone(cfg.Groups)
 	cfg.Groups[0].Config.Retention = time.Hour
-	cfg.Timings.TransactionScan, cfg.Timings.TransactionImmunity = 10*time.Second, restartImmunity
+	cfg.Timings.TransactionScan, cfg.Timings.TransactionImmunity = 10*time.Second, restartInvisible
 	for i := range restartRuns {
 		h.runOnce(run(t, cfg), rng, i)
 		time.Sleep(time.Duration(1+rng.IntN(3000)) * time.Millisecond)
@@ -77,7 +77,7 @@ func runRestartPhase(t *testing.T, rec *testenv.Run, c *pocketmq.Cluster, cfg po
 	c = run(t, cfg)
 	h.resend(c)
 	h.startClients(c)
-	time.Sleep(restartImmunity + 15*time.Second)
+	time.Sleep(restartInvisible + 15*time.Second)
 	h.each(func(id string, j *restartJob) { assert.Equal(t, restartDone, j.state, "job %s", id) })
 	assert.Empty(t, mqtest.DeadLetters(t, c, restartName))
 	requireLagViewsAgree(t, c, restartName)
@@ -144,7 +144,7 @@ func (h *restartPhase) end(c *pocketmq.Cluster, rng *rand.Rand, exposed bool) {
 		interrupted := j.state == restartRunning
 		switch {
 		case interrupted && killed && exposed:
-			j.latest = ended.Add(h.invisible() + time.Millisecond)
+			j.latest = ended.Add(restartInvisible + time.Millisecond)
 		case interrupted, j.open && !exposed:
 			j.earliest, j.latest = time.Time{}, time.Time{}
 		case j.state == restartWaiting && !j.earliest.After(ended):
@@ -164,7 +164,7 @@ func (h *restartPhase) startClients(c *pocketmq.Cluster) *pocketmq.Producer {
 	h.ending = false
 	consumer(h.t, c, pocketmq.ConsumerConfig{
 		Group: restartName, Subscriptions: all(restartName), From: pocketmq.FromFirstOffset, Pop: true, Handler: h.handle,
-		LiteTopics: h.isLite(), Concurrency: 32, MaxReconsume: 100, ConsumeTimeout: -1,
+		LiteTopics: h.isLite(), Concurrency: 32, MaxReconsume: 100, InvisibleDuration: restartInvisible, ConsumeTimeout: -1,
 		PullBatchSize: 1, // a prefetched delivery would not count
 	})
 	commit := func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
@@ -174,14 +174,6 @@ func (h *restartPhase) startClients(c *pocketmq.Cluster) *pocketmq.Producer {
 }
 
 func (h *restartPhase) isLite() bool { return h.kind == pocketmq.MessageTypeLite }
-
-// invisible returns the default InvisibleDuration, which alone does not outlast a run.
-func (h *restartPhase) invisible() time.Duration {
-	if h.isLite() {
-		return 15 * time.Second
-	}
-	return time.Minute
-}
 
 // resend gives the dead jobs another attempt.
 func (h *restartPhase) resend(c *pocketmq.Cluster) {
@@ -208,7 +200,7 @@ func (h *restartPhase) send(p *pocketmq.Producer, id string, j *restartJob) {
 		m.LiteTopic = id
 	}
 	if undecided {
-		j.earliest = time.Now().Add(restartImmunity - time.Millisecond)
+		j.earliest = time.Now().Add(restartInvisible - time.Millisecond)
 		j.latest = j.earliest.Add(time.Hour) // short runs may end before their first scan
 	}
 	h.mu.Lock()
@@ -255,7 +247,7 @@ func (h *restartPhase) deliver(m *pocketmq.MessageExt) (_ restartJobState, wait 
 	switch {
 	case h.finishing:
 	case h.ending || outcome < 2:
-		j.state, j.earliest = restartRunning, now.Add(h.invisible()-time.Second)
+		j.state, j.earliest = restartRunning, now.Add(restartInvisible-time.Second)
 	case outcome == 2:
 		wait = time.Duration(1+h.rng.IntN(30)) * time.Second
 		j.state, j.earliest, j.latest = restartWaiting, now.Add(wait), now.Add(wait)

@@ -24,7 +24,7 @@ const (
 
 // TestHolderChild prints the first message that it pops, and holds it until it is killed.
 func TestHolderChild(t *testing.T) {
-	cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Concurrency: 1}
+	cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Concurrency: 1, InvisibleDuration: time.Hour}
 	cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 		fmt.Printf("%s\n", msgs[0].Body)
 		<-ctx.Done()
@@ -33,7 +33,6 @@ func TestHolderChild(t *testing.T) {
 	addr, dir := os.Getenv(holderAddrEnv), os.Getenv(holderDirEnv)
 	switch {
 	case addr != "":
-		cfg.InvisibleDuration = time.Hour
 		cfg.NameServers, cfg.Transport = []string{addr}, pocketmq.TCP("127.0.0.1")
 		co, err := pocketmq.NewConsumer(cfg)
 		require.NoError(t, err)

@@ -9,6 +9,9 @@ s/%d popped messages of topic/%d unfinished messages of topic/
 # It says that a group has no consumer, and quotes the error of retries.
 s/(r.fill\(\), "for consumer group G|topic (T|t\\d\+) for consumer group G|`for consumer group G): /\1, which has no consumer: /
 s/(`waiting retries of consumer group G): /\1, which failed with .*: /
+# A TransactionImmunity other than the default outlasts a restart, so the histories' restart phase uses the default.
+s/(restartInvisible += )90 \* time.Second/\1time.Minute/
 # It names only the holder to free first.
 s/(G: resend \.\*) for consumer group \[GH\]: consume`/\1 consumers wait for space`/
 s/`consumers wait for space\.\* for consumer group H: .*G: consume`/`for consumer group H, .* consumers wait for space`/
+# The only attempt of a send has all of SendTimeout, so a master waits longer for its slaves.
