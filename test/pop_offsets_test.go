@@ -213,8 +213,8 @@ func TestPopContinuesWhileTheDiskIsFull(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const minFree = 1 << 20
 		var tight atomic.Bool
-		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{MinFreeBytes: minFree, FreeBytes: func(dir string) (int64, error) {
-			if tight.Load() && len(logFiles(t, dir)) > 6 {
+		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{MinFreeBytes: minFree, FreeBytes: func(string) (int64, error) {
+			if tight.Load() {
 				return minFree - 20<<10, nil
 			}
 			return 1 << 30, nil
@@ -226,7 +226,9 @@ func TestPopContinuesWhileTheDiskIsFull(t *testing.T) {
 		tight.Store(true)
 		got := p.pop(protocol.PopMessageRequest{Poll: time.Hour})
 		assert.False(t, c.Master("broker-a").Status().Writable)
+		assert.Equal(t, []string{"a'"}, poppedBodies(got))
 		p.ackAll(got...)
+		tight.Store(false)
 		time.Sleep(time.Minute)
 		assert.True(t, c.Master("broker-a").Status().Writable)
 	})

@@ -404,7 +404,7 @@ func TestRetentionReportsWhatAnOrderedQueueHeldBackDuringRestarts(t *testing.T) 
 			time.Sleep(8 * time.Second)
 			require.Empty(t, newRawPopper(t, r.c).pop(ordered))
 		}
-		time.Sleep(pastRetention)
+		time.Sleep(2 * pastRetention) // the dead letter shares its file with the records that release its original
 		assert.Empty(t, newRawPopper(t, r.c).pop(ordered))
 		assert.Equal(t, map[string]int64{"g T age": 2, "g %DLQ%g age": 1}, r.lost())
 	})

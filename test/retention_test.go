@@ -499,6 +499,7 @@ func TestDeletingUnconsumedMessagesIsReported(t *testing.T) {
 				require.NoError(t, err)
 				require.NoError(t, c.Ack(t.Context(), popped[2:]...))
 				require.NoError(t, c.Close())
+				time.Sleep(70 * time.Second) // until then the two unacknowledged messages would be moved
 				r.noise(40)
 				time.Sleep(2 * pastRetention)
 				assert.Equal(t, map[string]int64{"slow T " + reason: 7, "pop T " + reason: 6}, r.lost())

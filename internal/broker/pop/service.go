@@ -82,12 +82,12 @@ func (s *Service) Start(tasks *node.Tasks) {
 	if s.Log.Storage.ReadOnly() || s.Log.Err() != nil {
 		return
 	}
-	s.State.spare(time.Now().Add(reconnectTime))
+	s.State.spare(time.Now())
 	if s.Log.Storage.Store().Positions().Dispatched >= s.Log.Storage.Written() {
 		_ = s.expireOrphans(tasks.Context()) // it has nothing to wait for
 	}
 	s.State.observe(s.changed)
-	tasks.Go((&worker{Service: s, started: time.Now()}).run)
+	tasks.Go((&worker{Service: s}).run)
 }
 
 // Freeze implements replication.MasterService. Every append is within BeginWrite, for

@@ -26,6 +26,7 @@ type State struct {
 	scratch       change
 	plannedWakeAt int64 // the worker wakes by this deadline unasked
 	sparedUntil   int64 // no dead letter is made before this time; see reconnectTime
+	masterSince   time.Time
 	// changed is called after each change of a queue, while the broker is master.
 	// committed is -1 if the queue was forgotten.
 	changed func(c *change, committed int64)
@@ -219,13 +220,16 @@ func (s *State) expiry(e *entry) int64 {
 // redelivery, because the program may have saved it. Call it with mu held.
 func (s *State) accepts(e *entry, at int64) bool { return e.orphaned || s.expiry(e) > at }
 
-// spare delays dead letters until a time, if any message is in its last delivery.
-func (s *State) spare(until time.Time) {
-	s.each(func(_ Key, q *queue) {
+// spare gives the consumers of a new master time to reconnect. It delays dead letters if any message is in its last delivery.
+func (s *State) spare(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.masterSince = now
+	for _, q := range s.queues {
 		if q.earliest(true) != nil {
-			s.sparedUntil = until.UnixMilli()
+			s.sparedUntil = now.Add(reconnectTime).UnixMilli()
 		}
-	})
+	}
 }
 
 // Postponed counts the invisible messages of a queue whose invisible time was changed
@@ -304,15 +308,21 @@ func (s *State) Outstanding(k Key) (offsets []int64, next int64) {
 // InUse returns, for each group and queue, the first offset that retention must spare because
 // a consumer has popped it and may still finish it.
 func (s *State) InUse() map[Key]int64 {
-	first, abandoned := make(map[Key]int64), time.Now().Add(-sweepInterval).UnixMilli()
-	s.each(func(k Key, q *queue) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	patience := sweepInterval
+	if time.Since(s.masterSince) < sweepInterval { // consumers have not had time to reconnect
+		patience = maxReconnect
+	}
+	first, abandoned := make(map[Key]int64), time.Now().Add(-patience).UnixMilli()
+	for k, q := range s.queues {
 		for e := range q.all() {
 			if e.final() || e.deadline > abandoned {
 				first[k] = e.offset
 				break
 			}
 		}
-	})
+	}
 	return first
 }
 

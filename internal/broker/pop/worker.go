@@ -10,7 +10,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
-	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/concurrency/timers"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
@@ -39,7 +38,6 @@ const (
 // worker makes dead letters and sweeps, for one master role.
 type worker struct {
 	*Service
-	started   time.Time
 	sweepAt   time.Time // zero while there is no state
 	sweptUpTo int64     // the log's end at the last sweep
 	backoff   logstate.Backoff
@@ -175,16 +173,11 @@ func (w *worker) deadLetter(k Key) error {
 }
 
 // sweep releases the log. It closes the entries that a pull consumer has finished or whose
-// messages retention has deleted. It writes an entry in the wanted files again if its message may
-// outlive them, if its backlog was given up, or if no consumer pops it any more: retention then decides and
-// reports. It forgets the queues without entries whose last pop is at or before idleUpTo, once their offsets
+// messages retention has deleted. It writes the entries in the wanted files again, so that only the rules
+// of retention decide about their messages. It forgets the queues without entries whose last pop is at or before idleUpTo, once their offsets
 // are safe in the offset table.
 func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
-	meta, abandoned := w.Log.Meta, time.Now().Add(-sweepInterval)
-	if abandoned.Before(w.started) { // consumers have not had time to reconnect
-		abandoned = time.Now().Add(-maxReconnect)
-	}
-	st, carries := w.Log.Storage.Store(), meta.Carries()
+	meta, st := w.Log.Meta, w.Log.Storage.Store()
 	var changes, idle []change
 	w.State.each(func(k Key, q *queue) {
 		c := change{Key: k}
@@ -200,12 +193,8 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 		if floor > q.committed() {
 			c.floor = floor
 		}
-		topic, _ := meta.Topics.Get(k.Topic)
-		leavesFile := carries || topics.IsCompacted(topic.Attributes) || meta.HasGivenUp(k.Group, k.Topic)
 		for e := range q.all() {
-			switch {
-			case e.pin > wanted.Last || e.offset < c.floor:
-			case leavesFile || !e.final() && e.deadline <= abandoned.UnixMilli():
+			if e.pin <= wanted.Last && e.offset >= c.floor {
 				e.pin = 0
 				c.next, c.attempt, c.leased = q.next, q.attempt, append(c.leased, e)
 			}

@@ -94,18 +94,27 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 		if p.replacements.outcomesWait() || p.refusesSends() {
 			tolerated = 0
 		}
-		// Without KeepUnconsumed, other groups have no holds, and may still read the messages in a gap.
-		if !p.Meta.KeepsUnconsumed() || held > maxListed || span <= held+tolerated {
+		if held > maxListed || span <= held+tolerated {
 			continue
 		}
 		if needed, ok := l.offsets(backlogs); ok {
 			for id, end := range ends {
 				q := store.QueueID{Topic: parent, ID: id}
-				holds[q] = store.Rule{From: holds[q].From, SparseTo: end, Needed: needed[id]}
+				holds[q] = p.listedHold(holds[q].From, end, needed[id])
 			}
 		}
 	}
 	return holds
+}
+
+// listedHold returns the hold of some offsets between from and end, and of all later ones.
+func (p *Policy) listedHold(from, end int64, offsets []int64) store.Rule {
+	if p.Meta.KeepsUnconsumed() {
+		return store.Rule{From: from, SparseTo: end, Needed: offsets}
+	}
+	// Other groups have no holds, and may still read the messages in between, so those must follow the retention.
+	slices.Sort(offsets)
+	return store.Rule{From: from, SparseTo: from, Within: rangesOf(offsets).union(rangeFrom(end))}
 }
 
 // lister finds lite messages in their parents. It reads each record only once.

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -57,7 +58,8 @@ func (p *Policy) HasRetentions() bool { return len(p.Meta.Retentions()) > 0 }
 
 // Rules is the store's hook of that name.
 func (p *Policy) Rules() map[store.QueueID]store.Rule {
-	if !p.Meta.Carries() {
+	popped := p.poppedInUse()
+	if !p.Meta.Carries() && len(popped) == 0 {
 		return nil
 	}
 	rules, liteQueues := make(map[store.QueueID]store.Rule), p.liteQueues()
@@ -92,7 +94,6 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		}
 		add(q, rule)
 	}
-	popped := p.poppedInUse()
 	keepsLater := make(map[pop.Key]bool) // a reader of the group keeps the messages after the popped ones
 	ordinary := make(ordinaryBacklogs)
 	if p.Meta.KeepsUnconsumed() {
@@ -120,7 +121,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
 		from = max(from, committed)
 		q, unfinished := store.QueueID{Topic: k.Topic, ID: k.Queue}, ranges(nil)
-		keepsOnlyPopped := p.Meta.MaxAge(k.Topic) > 0 || p.Meta.KeepsUnconsumed() && !keepsLater[k]
+		keepsOnlyPopped := p.Meta.MaxAge(k.Topic) > 0 || !keepsLater[k]
 		if keepsOnlyPopped {
 			unfinished = p.unfinished(k, from, math.MaxInt64)
 			if unfinished == nil {
@@ -138,10 +139,14 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	return rules
 }
 
-// poppedInUse is pop.State.InUse without the backlogs that were given up.
+// poppedInUse returns the first popped message of each queue that must outlast its file. A backlog that was
+// given up has none. Nor has a compacted topic without KeepUnconsumed, where only a later value removes a message.
 func (p *Policy) poppedInUse() map[pop.Key]int64 {
 	popped := p.Pops.InUse()
-	maps.DeleteFunc(popped, func(k pop.Key, _ int64) bool { return p.Meta.HasGivenUp(k.Group, k.Topic) })
+	maps.DeleteFunc(popped, func(k pop.Key, _ int64) bool {
+		config, _ := p.Meta.Topics.Get(k.Topic)
+		return p.Meta.HasGivenUp(k.Group, k.Topic) || topics.IsCompacted(config.Attributes) && !p.Meta.KeepsUnconsumed()
+	})
 	return popped
 }
 
@@ -153,7 +158,7 @@ func (p *Policy) SaveRules() {
 }
 
 // unfinished returns the offsets from first and below end that a group has popped and not finished. Only
-// those outlast a maximum age, so the store reports the messages between them as deleted.
+// those outlast retention, so the store reports the messages between them as deleted.
 func (p *Policy) unfinished(k pop.Key, first, end int64) ranges {
 	return rangesOf(p.Pops.Unfinished(k, first, end))
 }
