@@ -27,11 +27,7 @@ func (c *counting) newQueueCount(q *consumequeue.Queue) *queueCount {
 func (c *counting) addQueue(e need) error {
 	qc := c.newQueueCount(e.q)
 	qc.tombstones = c.latestRecords()[e.q].tombstones
-	first := e.q.EachSurvivor(e.from, c.log.Written(), func(v consumequeue.Survivor) {
-		if e.includes(v.Offset) {
-			qc.addSurvivor(v)
-		}
-	})
+	first := qc.addSurvivors(e)
 	stored := e.q.Bounds()
 	first = max(first, stored.Min)
 	qc.unswept = slices.DeleteFunc(e.q.Unswept(), func(v consumequeue.Survivor) bool {
@@ -80,6 +76,65 @@ func (qc *queueCount) isShared(position int64) bool {
 		inLight.add(record)
 	}
 	return shared
+}
+
+// addSurvivors adds the copies that a need includes, and returns the offset of its first ordinary record.
+// Every survey visits them all, which can be millions, so it adds them as sums where it can.
+func (qc *queueCount) addSurvivors(e need) (first int64) {
+	var sum survivorSum
+	hasGaps := e.within != nil || e.sparseTo > e.from
+	first = e.q.EachSurvivor(e.from, qc.log.Written(), func(v consumequeue.Survivor) {
+		switch {
+		case hasGaps && !e.includes(v.Offset):
+		case sum.from <= v.Position && v.Position < sum.end:
+			sum.add(qc.cfg, int64(v.Size))
+		default:
+			qc.addSum(sum)
+			qc.addSurvivor(v)
+			sum = qc.sumAfter(v.Position)
+		}
+	})
+	qc.addSum(sum)
+	return first
+}
+
+// survivorSum is some copies of a queue in one file.
+type survivorSum struct {
+	from, end        int64 // the positions that it may include
+	records, largest int64
+	copies           footprint
+
+	lastSize int64 // of the last copy
+	last     footprint
+}
+
+// sumAfter returns a sum for the rest of the file with a position. It may include
+// nothing if the copies there must be counted singly, because they can be shared or tombstones.
+func (qc *queueCount) sumAfter(position int64) survivorSum {
+	if qc.light || len(qc.tombstones) > 0 {
+		return survivorSum{}
+	}
+	i := qc.log.Search(qc.files, position)
+	if i < 0 || i+1 == len(qc.files) || len(qc.loads[i].inLight) > 0 {
+		return survivorSum{}
+	}
+	return survivorSum{from: position, end: qc.files[i+1].Base}
+}
+
+func (s *survivorSum) add(cfg *Config, size int64) {
+	if size != s.lastSize {
+		s.lastSize = size
+		s.last = cfg.footprintOf(size)
+		s.largest = max(s.largest, size)
+	}
+	s.records++
+	s.copies.add(s.last)
+}
+
+func (qc *queueCount) addSum(sum survivorSum) {
+	if sum.records > 0 {
+		qc.add(sum.from, sum.records, sum.copies, sum.largest)
+	}
 }
 
 func (qc *queueCount) addSurvivor(v consumequeue.Survivor) {
