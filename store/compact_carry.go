@@ -16,7 +16,7 @@ import (
 
 const (
 	// maxCarried limits the survivors of carried queues, which take 32 bytes each in memory and
-	// in the checkpoint. Beyond it, kept records stay in their files until appends wait for space.
+	// in the checkpoint. Beyond it, kept records stay in their files until their space is needed.
 	maxCarried = 4 << 20
 	// maxCarryStep is the size of the copies after which their old files are deleted.
 	maxCarryStep = 32 << 20
@@ -199,7 +199,7 @@ func (c *carrier) step(s *survey, wanted Deletion, plan cleaningPlan) int {
 	for _, q := range c.ruled {
 		survivors += int64(q.SurvivorCount())
 	}
-	if appendsWait := plan.least > 0; sum.originals > 0 && survivors > maxCarried && !appendsWait {
+	if sum.originals > 0 && survivors > maxCarried && wanted.Reason != DeletedForSpace {
 		return 0
 	}
 	return n

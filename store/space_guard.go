@@ -19,6 +19,10 @@ const maxLargestRecord = 64 << 20
 // thus counts them before the log takes about a hundredth of the space.
 const unknownFanOut = 64
 
+// gainPerRoom times the room for sends is the gain at which the cleaner begins to move a backlog. The
+// later it begins, the more a pass gains. Sends continue in the rest of the room while the pass runs.
+const gainPerRoom = 2
+
 // What is assumed for a light queue without a survey: its Rule.NewReaders, and the length of its name.
 const (
 	unknownReaders    = 16
@@ -152,7 +156,7 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	ld.gain += hidden
 	state.load = ld
 	state.floors = g.floorsOf(state, isSettled, hidden)
-	plan := cleaningPlan{budget: maxCarryStep, stalled: d.stalled}
+	plan := cleaningPlan{due: math.MaxInt64, budget: maxCarryStep, stalled: d.stalled}
 	for i, f := range state.floors {
 		l := state.limits[i]
 		spare := l.free - l.reserved(ld)
@@ -161,6 +165,7 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 			budget = max(budget, spare/2)
 		}
 		plan.budget = min(plan.budget, budget)
+		plan.due = min(plan.due, max(gainPerRoom*(l.free-l.needed(ld)), f.gain))
 		appendsWait := l.free < l.needed(ld) || d.refused > 0 && spare < d.refused
 		if appendsWait {
 			plan.least = min(cmp.Or(plan.least, f.gain), f.gain)
@@ -176,11 +181,14 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	state.plan = plan
 }
 
-// stretch returns how many files are worth cleaning for space. While appends wait, any that gain
-// p.least or precede a stalled delivery are. Otherwise an eighth of them must be garbage, which limits the copying.
+// stretch returns how many files are worth cleaning for space. Until appends wait, half of them must be
+// garbage, or they must gain p.due. Then any are that gain an eighth or p.least, or precede a stalled delivery.
 func (p cleaningPlan) stretch(s *survey, reach int) int {
 	reach = min(reach, len(s.files)-1)
-	if n := s.stretchWithin(7, reach); n > 0 || p.least == 0 {
+	if p.least == 0 {
+		return cmp.Or(s.stretchWithin(4, reach), s.stretchToGain(p.due, reach))
+	}
+	if n := s.stretchWithin(7, reach); n > 0 {
 		return n
 	}
 	return cmp.Or(s.stretchToGain(p.least, reach), s.stretchOfTombstones(p.least, reach), s.stretchBefore(p.stalled, reach))

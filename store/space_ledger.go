@@ -64,6 +64,7 @@ func (s *spaceState) isUncleanable() bool {
 // cleaningPlan is what the cleaner should do for space.
 type cleaningPlan struct {
 	files     int   // worth cleaning, from the start of the log; 0 = none
+	due       int64 // the gain that is worth copying the whole log before appends wait
 	least     int64 // the least gain that is worth copying the whole log; 0 while no append waits
 	budget    int64 // of one step
 	rolls     int64 // the first position of the last file if only that is worth it, or 0

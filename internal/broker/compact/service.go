@@ -20,10 +20,6 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// carryRate is the bytes per second, and the burst, that the cleaner of a broker without slaves copies in
-// small steps. It limits the writes of a full broker whose consumers keep failing.
-const carryRate = 512 << 10
-
 // Config holds the settings and the broker parts that compaction uses.
 type Config struct {
 	Interval           time.Duration
@@ -160,7 +156,7 @@ type worker struct {
 	overdue    bool          // the role began with compacted queues, which a downtime has left unchecked
 	complaint  string        // the last error logged
 	backoff    time.Duration // after the last failed Carry
-	paidAt     time.Time     // when the copies so far would have ended at carryRate
+	pace       pace
 }
 
 func (w *worker) run(ctx context.Context) {
@@ -239,7 +235,7 @@ func (w *worker) carryForward(ctx context.Context) (pause time.Duration) {
 		err = w.Replica.AwaitDispatched(ctx)
 		pause = time.Second
 		if w.Replica.Standalone() {
-			pause = w.pauseAfter(w.copied.Load())
+			pause = w.pace.pauseAfter(time.Now(), w.copied.Load(), w.Replica.SentBytes(), st.BytesBetween(st.Positions().Min, before))
 		}
 	}
 	if err == nil {
@@ -252,15 +248,6 @@ func (w *worker) carryForward(ctx context.Context) (pause time.Duration) {
 		w.backoff = min(w.backoff, store.DefaultCleanInterval)
 	}
 	return w.backoff
-}
-
-// pauseAfter returns the pause that keeps to carryRate after a step of some bytes. It is at most a second.
-func (w *worker) pauseAfter(bytes int64) time.Duration {
-	const burst = time.Second
-	cost := min(time.Duration(bytes)*time.Second/carryRate, time.Second)
-	owed := max(time.Until(w.paidAt), 0) + cost
-	w.paidAt = time.Now().Add(owed)
-	return max(owed-burst, 0)
 }
 
 // periodic compacts once the new records take half as much space as the survivors, which

@@ -62,12 +62,15 @@ func (r *Replica) append(ctx context.Context, batch *store.Batch, opts Options) 
 		}
 	}
 	_ = r.saveStaticRun() // Persist reports the error; on a full disk the append fails too
-	records := int64(batch.Len())
+	records, bytes := int64(batch.Len()), int64(batch.Bytes())
 	at, err := r.store().Append(ctx, batch, store.AppendOptions{
 		NoWait: noWait, SyncLater: opts.SyncLater, Purpose: opts.Purpose, Serves: opts.Serves, Callers: opts.Callers,
 	})
 	if err != nil && !errors.Is(err, store.ErrFlushTimeout) {
 		return Appended{}, r.writeError(err)
+	}
+	if opts.Purpose == store.ForMessage {
+		r.sentBytes.Add(bytes)
 	}
 	a := Appended{Position: at.Position, QueueOffset: at.QueueOffset, StoreTime: at.StoreTime, FlushTimedOut: err != nil}
 	switch {
@@ -79,6 +82,9 @@ func (r *Replica) append(ctx context.Context, batch *store.Batch, opts Options) 
 	}
 	return a, nil
 }
+
+// SentBytes returns the size of the new messages that this run has appended.
+func (r *Replica) SentBytes() int64 { return r.sentBytes.Load() }
 
 // writeError is Storage.WriteError, with the reason for a missing epoch.
 func (r *Replica) writeError(err error) error {

@@ -113,6 +113,7 @@ type Replica struct {
 	slaves        atomic.Pointer[ha.Slaves]   // nil unless it serves replication
 	receiver      atomic.Pointer[ha.Receiver] // nil unless it is a slave
 	writes        node.InFlight               // master-only requests
+	sentBytes     atomic.Int64                // see SentBytes
 	handoverEpoch atomic.Int64                // the last epoch as master, if it is being or was handed over; else 0
 	announced     atomic.Bool                 // it has tried to register in its current role
 	metaSynced    atomic.Bool                 // it has tried one metadata sync with its current master
