@@ -297,7 +297,7 @@ func TestTroubleSlavesAreMissing(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{
 			Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}), Topics: map[string]int{"orders": 1}, Logger: x.logger(),
 		})
-		ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{AttemptTimeout: time.Second})
+		ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{})
 		_, err := p.Send(ctx, text("orders", "x"))
 		require.NoError(t, err)
 		links(t, c).Drop("broker-a/0", "broker-a/1")

@@ -15,3 +15,4 @@ s/(restartInvisible += )90 \* time.Second/\1time.Minute/
 s/(G: resend \.\*) for consumer group \[GH\]: consume`/\1 consumers wait for space`/
 s/`consumers wait for space\.\* for consumer group H: .*G: consume`/`for consumer group H, .* consumers wait for space`/
 # The only attempt of a send has all of SendTimeout, so a master waits longer for its slaves.
+s/assert.Equal\(t, 900\*time.Millisecond, time.Since\(begun\)\)/assert.Equal(t, 2700*time.Millisecond, time.Since(begun))/
