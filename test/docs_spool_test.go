@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// spoolTests runs the recipes of embedding.md through an outage. It takes the bodies of startSpool and consume.
+// spoolTests runs the recipes of embedding.md through an outage. It takes the bodies of startSpool,
+// startDropping and consume.
 const spoolTests = `package snippets
 
 import (
@@ -28,6 +29,11 @@ import (
 )
 
 func startSpool(ctx context.Context) (*pocketmq.Cluster, error) {
+	%s
+	return c, err
+}
+
+func startDropping(ctx context.Context) (*pocketmq.Cluster, error) {
 	%s
 	return c, err
 }
@@ -83,6 +89,14 @@ func TestSpoolWaitsAndResumes(t *testing.T) {
 	require.Len(t, arrived, 299)
 	require.LessOrEqual(t, failures, 181)
 }
+
+func TestSpoolDropsItsOldest(t *testing.T) {
+	arrived, _ := outage(t, startDropping, 1500)
+	newest := slices.DeleteFunc(arrived, func(i int) bool { return i < 64 })
+	require.Greater(t, len(newest), 500, "half of the limit")
+	require.Less(t, len(newest), 1024, "the limit")
+	require.Equal(t, 1500-len(newest), newest[0], "they have no gap")
+}
 `
 
 func TestDocsSpoolsOutlastAnOutage(t *testing.T) {
@@ -90,7 +104,7 @@ func TestDocsSpoolsOutlastAnOutage(t *testing.T) {
 	blocks := slices.DeleteFunc(goBlocks(markdownPages(t)["docs/embedding.md"]), func(block string) bool {
 		return !strings.Contains(block, `"readings"`)
 	})
-	require.Len(t, blocks, 2)
-	waiting, consumer := blocks[0], blocks[1]
-	testSnippets(t, map[string]string{"spool_test.go": fmt.Sprintf(spoolTests, waiting, consumer)})
+	require.Len(t, blocks, 3)
+	waiting, consumer, dropping := blocks[0], blocks[1], blocks[2]
+	testSnippets(t, map[string]string{"spool_test.go": fmt.Sprintf(spoolTests, waiting, dropping, consumer)})
 }
