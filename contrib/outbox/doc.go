@@ -13,5 +13,18 @@
 // unless their transactions overlap. One that fails holds back the later ones of its key. Other messages
 // have no guaranteed order, and higher priorities are sent first.
 //
+// In PostgreSQL, a row that another transaction has locked holds back only its key. The relay may send
+// its committed version once, and deletes or postpones the row when the lock ends.
+//
+// # Drivers
+//
+// For PostgreSQL, pgx and lib/pq work with their defaults. The relay's role needs SELECT, UPDATE and DELETE on the table.
+//
+// In SQLite the relay is a second writer. Call SetMaxOpenConns(1), or transactions can fail with SQLITE_BUSY
+// and starve the relay. If other processes open the file, also set these options, whose names depend on the driver:
+//
+//	modernc.org/sqlite           ?_pragma=busy_timeout(10000)&_pragma=journal_mode(WAL)&_txlock=immediate
+//	github.com/mattn/go-sqlite3  ?_busy_timeout=10000&_journal_mode=WAL&_txlock=immediate
+//
 // The tests need drivers, so they are in the module examples/jobs.
 package outbox

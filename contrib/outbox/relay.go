@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 
 const (
 	pollInterval = 100 * time.Millisecond
-	warnInterval = 10 * time.Second
 	closeTimeout = 5 * time.Second
 )
 
@@ -24,15 +22,18 @@ const (
 type Config struct {
 	DB       *sql.DB            // SQLite or PostgreSQL; required
 	Producer *pocketmq.Producer // a started one; required
-	Logger   *slog.Logger       // gets a warning at most every 10 s while rows or queries fail; nil = silent
+	Logger   *slog.Logger       // gets warnings of failed or locked rows and failed or late queries, each kind at most every 10 s; nil = silent
 }
 
-// Relay sends the committed rows of a database, and looks for new ones every 100 ms. Run one for each
-// database: several lose nothing, but send duplicates. Safe for concurrent use.
+// Relay sends the committed rows of a database, and looks for new ones every 100 ms. Safe for concurrent use.
+//
+// A relay takes every row of the table, so programs with separate brokers need separate databases or
+// PostgreSQL schemas. Run one relay for each table: several with the same brokers lose nothing, but send duplicates.
+//
+// A database call that takes 5 s is cancelled, logged and repeated. Each repetition gets twice the time, up to 1 min.
 type Relay struct {
 	table    table
 	producer *pocketmq.Producer
-	log      *slog.Logger
 
 	flushes chan chan error
 	stop    func()             // ends run after its batch
@@ -40,8 +41,8 @@ type Relay struct {
 	done    chan struct{}      // closed when run has returned
 
 	// Only run uses these.
-	unrecorded []*row // sent, but the table does not have the outcomes yet
-	warned     time.Time
+	log        *warnings
+	unrecorded []outcome // not in the table yet, because their rows are locked or the write has failed
 }
 
 // Start creates the table if it is missing, and starts a relay. ctx limits only the start.
@@ -50,8 +51,8 @@ func Start(ctx context.Context, cfg Config) (*Relay, error) {
 	if cfg.DB == nil || cfg.Producer == nil {
 		return nil, fmt.Errorf("outbox: %w: DB and Producer are required", pocketmq.ErrInvalidConfig)
 	}
-	t := table{cfg.DB}
-	err := t.ensure(ctx)
+	log := &warnings{log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), last: make(map[string]time.Time)}
+	t, err := call(ctx, log, func(ctx context.Context) (table, error) { return openTable(ctx, cfg.DB) })
 	if err != nil {
 		return nil, fmt.Errorf("outbox: create the table pocketmq_outbox: %w", err)
 	}
@@ -60,7 +61,7 @@ func Start(ctx context.Context, cfg Config) (*Relay, error) {
 	r := &Relay{
 		table:    t,
 		producer: cfg.Producer,
-		log:      cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+		log:      log,
 		flushes:  make(chan chan error),
 		stop:     sync.OnceFunc(func() { close(stopping) }),
 		cancel:   cancel,
@@ -72,7 +73,7 @@ func Start(ctx context.Context, cfg Config) (*Relay, error) {
 
 // Flush waits until the relay finds no row to send, or ctx ends. It is for tests and short-lived programs.
 // nil means that brokers have all messages that were committed before the call. It fails if the database
-// does, if a row waits for a retry, and after Close with ErrClosed.
+// does, if a row waits for a retry or a lock, and after Close with ErrClosed.
 func (r *Relay) Flush(ctx context.Context) error {
 	result := make(chan error, 1) // run does not wait for a caller that has left
 	select {
@@ -94,7 +95,8 @@ func (r *Relay) Flush(ctx context.Context) error {
 }
 
 // Close gives the batch in flight 5 s to finish, and stops the relay. Unsent rows stay for the next Start.
-// Call it before you close the producer and the database. It may be repeated, and returns nil.
+// A database call that ignores its cancellation may outlast Close, and keeps its connection until it returns.
+// Call Close before you close the producer and the database. It may be repeated, and returns nil.
 func (r *Relay) Close() error {
 	r.stop()
 	select {
@@ -130,12 +132,12 @@ func (r *Relay) run(ctx context.Context, stopping <-chan struct{}) {
 		wait := pollInterval
 		switch {
 		case err != nil:
-			r.warn("outbox: the database has failed; the relay keeps trying", "err", err)
+			r.log.warn("outbox: the database has failed; the relay keeps trying", "err", err)
 			respond(err)
 		case progress:
 			wait = 0
 		case len(flushes) > 0:
-			respond(r.table.failure(ctx))
+			respond(r.obstacle(ctx))
 		}
 		next = timers.After(wait)
 	}
@@ -143,31 +145,55 @@ func (r *Relay) run(ctx context.Context, stopping <-chan struct{}) {
 
 // relayBatch reports whether it has sent a row. While the database refuses writes, it repeats the write and not the sends.
 func (r *Relay) relayBatch(ctx context.Context) (progress bool, _ error) {
-	if r.unrecorded == nil {
-		batch, err := r.table.due(ctx)
-		if err != nil || len(batch) == 0 {
-			return false, err
-		}
-		send(ctx, r.producer, batch)
-		r.unrecorded = batch
-	}
-	batch := r.unrecorded
-	err := r.table.record(ctx, batch)
+	err := r.record(ctx)
 	if err != nil {
 		return false, err
 	}
-	r.unrecorded = nil
+	locked := idsOf(r.unrecorded)
+	batch, err := call(ctx, r.log, func(ctx context.Context) ([]*row, error) { return r.table.due(ctx, locked) })
+	if err != nil || len(batch) == 0 {
+		return false, err
+	}
+	send(ctx, r.producer, batch)
 	for _, row := range batch {
-		if row.err != nil {
-			r.warn("outbox: a message stays in pocketmq_outbox for a retry", "id", row.id, "topic", row.message.Topic, "err", row.err)
+		switch {
+		case row.sent:
+			r.unrecorded = append(r.unrecorded, outcome{id: row.id})
+			progress = true
+		case row.err != nil:
+			r.unrecorded = append(r.unrecorded, outcome{id: row.id, err: row.err, attempts: row.attempts + 1, retryAt: row.retryAt()})
+			r.log.warn("outbox: a message stays in pocketmq_outbox for a retry", "id", row.id, "topic", row.message.Topic, "err", row.err)
 		}
 	}
-	return slices.ContainsFunc(batch, func(r *row) bool { return r.sent }), nil
+	return progress, r.record(ctx)
 }
 
-func (r *Relay) warn(text string, args ...any) {
-	if time.Since(r.warned) >= warnInterval {
-		r.warned = time.Now()
-		r.log.Warn(text, args...)
+// record writes the outcomes to the table. After a success, only those of locked rows remain.
+func (r *Relay) record(ctx context.Context) error {
+	outcomes := r.unrecorded
+	if len(outcomes) == 0 {
+		return nil
 	}
+	locked, err := call(ctx, r.log, func(ctx context.Context) ([]outcome, error) { return r.table.record(ctx, outcomes) })
+	if err != nil {
+		return err
+	}
+	r.unrecorded = locked
+	if len(locked) > 0 {
+		r.log.warn("outbox: another transaction has locked rows of pocketmq_outbox; they and the later rows of their keys wait",
+			"rows", len(locked), "id", locked[0].id)
+	}
+	return nil
+}
+
+// obstacle returns the reason why a row stays in the table, if one does.
+func (r *Relay) obstacle(ctx context.Context) error {
+	if len(r.unrecorded) > 0 {
+		return fmt.Errorf("row %d is locked by another transaction", r.unrecorded[0].id)
+	}
+	failed, err := call(ctx, r.log, r.table.failure)
+	if err != nil || failed == nil {
+		return err
+	}
+	return fmt.Errorf("row %d waits for a retry: %w", failed.id, failed.err)
 }

@@ -3,12 +3,18 @@ package main
 // These are the tests of contrib/outbox, whose own module has no SQL driver.
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,25 +30,85 @@ import (
 
 var postgres = flag.String("postgres", "", "URL of a scratch PostgreSQL database, for the outbox's tests instead of SQLite")
 
+// drivers returns the names of those under test. The build tag "drivers" adds pgx and mattn's sqlite3.
+func drivers() []string {
+	names := []string{"sqlite", "sqlite3"}
+	if *postgres != "" {
+		names = []string{"postgres", "pgx"}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !slices.Contains(sql.Drivers(), name) })
+}
+
+func eachDriver(t *testing.T, test func(t *testing.T, driver string)) {
+	for _, driver := range drivers() {
+		t.Run(driver, func(t *testing.T) { test(t, driver) })
+	}
+}
+
+// source returns a data source name that leaves the driver's defaults.
+func source(t testing.TB) string {
+	return cmp.Or(*postgres, filepath.Join(t.TempDir(), "app.db"))
+}
+
+// emptyDB has no outbox yet.
+func emptyDB(t testing.TB, driver, source string) *sql.DB {
+	db, err := sql.Open(driver, source)
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, db.Close()) })
+	if *postgres == "" {
+		db.SetMaxOpenConns(1)
+	}
+	_, err = db.Exec(`DROP TABLE IF EXISTS pins; DROP TABLE IF EXISTS pocketmq_outbox`)
+	require.NoError(t, err)
+	return db
+}
+
 type box struct {
-	*testing.T
+	testing.TB
 	db      *sql.DB
 	cluster *pocketmq.Cluster
 	relay   *outbox.Relay
+	log     logBuffer
+}
+
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *logBuffer) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
+
+func newBox(t testing.TB, db *sql.DB, cfg pocketmq.ClusterConfig) *box {
+	cfg.Topics = map[string]int{"jobs": 1}
+	b := &box{TB: t, db: db, cluster: mqtest.Run(t, cfg)}
+	b.start()
+	return b
+}
+
+// inBubble runs a test in virtual time with each driver.
+func inBubble(t *testing.T, test func(t *testing.T, driver string)) {
+	eachDriver(t, func(t *testing.T, driver string) {
+		synctest.Test(t, func(t *testing.T) { test(t, driver) })
+	})
 }
 
 func withOutbox(t *testing.T, cfg pocketmq.ClusterConfig, test func(*box)) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg.Topics = map[string]int{"jobs": 1}
-		b := &box{T: t, db: testDB(t, ":memory:"), cluster: mqtest.Run(t, cfg)}
-		if *postgres != "" {
-			db, err := sql.Open("postgres", *postgres)
-			require.NoError(t, err)
-			defer db.Close()
-			b.db = db
-			b.exec(`DROP TABLE IF EXISTS pins, pocketmq_outbox`)
+	inBubble(t, func(t *testing.T, driver string) {
+		if cfg.Durable {
+			cfg.Dir = t.TempDir()
 		}
-		b.start()
+		b := newBox(t, emptyDB(t, driver, source(t)), cfg)
+		synctest.Wait()
 		test(b)
 	})
 }
@@ -50,11 +116,10 @@ func withOutbox(t *testing.T, cfg pocketmq.ClusterConfig, test func(*box)) {
 func (b *box) start() {
 	p, err := b.cluster.StartProducer(b.Context(), pocketmq.ProducerConfig{MaxMessageSize: 128 << 10})
 	require.NoError(b, err)
-	relay, err := outbox.Start(b.Context(), outbox.Config{DB: b.db, Producer: p})
+	relay, err := outbox.Start(b.Context(), outbox.Config{DB: b.db, Producer: p, Logger: slog.New(slog.NewTextHandler(&b.log, nil))})
 	require.NoError(b, err)
 	b.Cleanup(func() { assert.NoError(b, relay.Close()) })
 	b.relay = relay
-	synctest.Wait()
 }
 
 func (b *box) exec(statement string) {
@@ -74,13 +139,17 @@ func (b *box) commit(msgs ...*pocketmq.Message) { require.NoError(b, b.add(msgs.
 func (b *box) flush() error { return b.relay.Flush(b.Context()) }
 
 func (b *box) sent() (bodies []string) {
-	for _, m := range mqtest.Messages(b.T, b.cluster, "jobs") {
+	for _, m := range mqtest.Messages(b.TB, b.cluster, "jobs") {
 		bodies = append(bodies, string(m.Body))
 	}
 	return bodies
 }
 
 func job(body string) *pocketmq.Message { return &pocketmq.Message{Topic: "jobs", Body: []byte(body)} }
+
+func keyed(key string, body []byte) *pocketmq.Message {
+	return &pocketmq.Message{Topic: "jobs", ShardingKey: key, Body: body}
+}
 
 func TestOutboxSendsOnlyWhatCommits(t *testing.T) {
 	withOutbox(t, pocketmq.ClusterConfig{}, func(b *box) {
@@ -90,11 +159,11 @@ func TestOutboxSendsOnlyWhatCommits(t *testing.T) {
 		}
 		b.commit(&m)
 		require.NoError(b, b.flush())
-		mqtest.Publish(b.T, b.cluster, &m)
-		got := mqtest.Messages(b.T, b.cluster, "jobs")
+		mqtest.Publish(b.TB, b.cluster, &m)
+		got := mqtest.Messages(b.TB, b.cluster, "jobs")
 		require.Len(b, got, 2)
 		assert.Equal(b, got[1].Message, got[0].Message)
-		assert.Empty(b, column(b.T, b.db, `SELECT id FROM pocketmq_outbox`))
+		assert.Empty(b, column(b.TB, b.db, `SELECT id FROM pocketmq_outbox`))
 	})
 }
 
@@ -115,9 +184,7 @@ func TestOutboxRefusesInvalidCalls(t *testing.T) {
 }
 
 func TestOutboxSendsIDsThatCommitOutOfOrder(t *testing.T) {
-	if *postgres == "" {
-		t.Skip("SQLite has one writer at a time: needs -postgres")
-	}
+	needsPostgres(t) // SQLite has one writer at a time
 	withOutbox(t, pocketmq.ClusterConfig{}, func(b *box) {
 		slow := b.add(job("1"))
 		b.commit(job("2"))
@@ -142,17 +209,14 @@ func TestOutboxPassesAndKeepsBadRows(t *testing.T) {
 
 		later := pocketmq.TopicConfig{Name: "later", ReadQueues: 2, MessageType: pocketmq.MessageTypePriority}
 		require.NoError(b, b.cluster.Admin().CreateTopic(b.Context(), later))
-		mqtest.WaitMessages(b.T, b.cluster, "later", 300)
+		mqtest.WaitMessages(b.TB, b.cluster, "later", 300)
 		synctest.Wait()
-		assert.Equal(b, []string{"1", "2"}, column(b.T, b.db, `SELECT id FROM pocketmq_outbox WHERE last_error <> '' ORDER BY id`))
+		assert.Equal(b, []string{"1", "2"}, column(b.TB, b.db, `SELECT id FROM pocketmq_outbox WHERE last_error <> '' ORDER BY id`))
 	})
 }
 
 func TestOutboxKeepsTheOrderOfAKey(t *testing.T) {
 	withOutbox(t, pocketmq.ClusterConfig{}, func(b *box) {
-		keyed := func(key string, body []byte) *pocketmq.Message {
-			return &pocketmq.Message{Topic: "jobs", ShardingKey: key, Body: body}
-		}
 		b.commit(keyed("a", make([]byte, 200<<10)), keyed("a", []byte("a2")), keyed("b", []byte("b1")), keyed("a", []byte("a3")))
 		time.Sleep(2 * time.Second)
 		assert.Equal(b, []string{"b1"}, b.sent())
@@ -163,7 +227,7 @@ func TestOutboxKeepsTheOrderOfAKey(t *testing.T) {
 }
 
 func TestOutboxWaitsForAFullBroker(t *testing.T) {
-	withOutbox(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, MaxBytes: 4 << 20}, func(b *box) {
+	withOutbox(t, pocketmq.ClusterConfig{Durable: true, MaxBytes: 4 << 20}, func(b *box) {
 		const jobs = 70
 		body := make([]byte, 64<<10)
 		rand.Read(body)
@@ -207,6 +271,7 @@ func TestOutboxRepeatsAnUndeletedRowOnlyAfterARestart(t *testing.T) {
 		require.NoError(b, b.relay.Close())
 		b.exec(`DROP TABLE pins`)
 		b.start()
+		synctest.Wait()
 		assert.Equal(b, []string{"1", "1"}, b.sent())
 	})
 }
@@ -219,5 +284,65 @@ func TestOutboxCountsADelayFromAddAlsoBeyondMaxDelay(t *testing.T) {
 		assert.Empty(b, b.sent())
 		time.Sleep(2 * time.Second)
 		assert.Equal(b, []string{"1"}, b.sent())
+	})
+}
+
+// The statements are those of the first release with an outbox.
+func TestOutboxSendsTheRowsOfAReleasedTable(t *testing.T) {
+	id := "INTEGER PRIMARY KEY AUTOINCREMENT"
+	if *postgres != "" {
+		id = "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY"
+	}
+	inBubble(t, func(t *testing.T, driver string) {
+		db := emptyDB(t, driver, source(t))
+		_, err := db.Exec(`CREATE TABLE pocketmq_outbox (id ` + id + `, message TEXT NOT NULL, priority BIGINT NOT NULL DEFAULT 0,
+				order_key TEXT, attempts BIGINT NOT NULL DEFAULT 0, retry_at BIGINT NOT NULL DEFAULT 0, last_error TEXT);
+			CREATE INDEX pocketmq_outbox_due ON pocketmq_outbox (retry_at, priority DESC, id);
+			CREATE INDEX pocketmq_outbox_failed ON pocketmq_outbox (order_key, id) WHERE attempts > 0;
+			INSERT INTO pocketmq_outbox (message, order_key, attempts, retry_at, last_error) VALUES
+				('{"Topic":"jobs","ShardingKey":"a","Body":"MQ=="}', 'jobs "a"', 3, 1, 'DISK_FULL'),
+				('{"Topic":"jobs","ShardingKey":"a","Body":"Mg=="}', 'jobs "a"', 0, 0, NULL)`)
+		require.NoError(t, err)
+		b := newBox(t, db, pocketmq.ClusterConfig{})
+		b.commit(keyed("a", []byte("3")))
+		require.NoError(t, b.flush())
+		assert.Equal(t, []string{"1", "2", "3"}, b.sent())
+	})
+}
+
+// With SQLite's defaults and several connections, transactions of both sides may fail with SQLITE_BUSY.
+func TestOutboxSendsEachCommitOfConcurrentWritersOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T, driver string) {
+		db := emptyDB(t, driver, source(t))
+		db.SetMaxOpenConns(0)
+		b := newBox(t, db, pocketmq.ClusterConfig{})
+		commit := func(body string) error {
+			tx, err := db.BeginTx(t.Context(), nil)
+			if err != nil {
+				return err
+			}
+			defer tx.Rollback()
+			err = outbox.Add(t.Context(), tx, job(body))
+			if err != nil {
+				return err
+			}
+			return tx.Commit()
+		}
+		var want []string
+		var writers sync.WaitGroup
+		for i := range 40 {
+			body := fmt.Sprint(i)
+			want = append(want, body)
+			writers.Go(func() {
+				time.Sleep(time.Duration(i/4) * 100 * time.Millisecond) // at the instant of a poll
+				for try := 0; try < 100 && commit(body) != nil; try++ {
+					time.Sleep(time.Millisecond + time.Duration(i)*time.Microsecond)
+				}
+			})
+		}
+		writers.Wait()
+		time.Sleep(time.Second)
+		require.NoError(t, b.flush())
+		assert.ElementsMatch(t, want, b.sent())
 	})
 }

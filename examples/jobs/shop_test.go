@@ -54,7 +54,7 @@ func testDB(t *testing.T, file string) *sql.DB {
 	return db
 }
 
-func column(t *testing.T, db *sql.DB, query string) (values []string) {
+func column(t testing.TB, db *sql.DB, query string) (values []string) {
 	rows, err := db.Query(query)
 	require.NoError(t, err)
 	defer rows.Close()

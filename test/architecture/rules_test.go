@@ -61,6 +61,7 @@ var goroutineOwners = map[string]string{
 	"contrib/grpcproxy/server.go":                  "accepting connections, and the graceful stop: Server.Close joins them",
 	"contrib/grpcproxy/telemetry.go":               "the reader of a stream: it ends with the stream, and Server.Close joins it",
 	"contrib/outbox/relay.go":                      "the relay: Relay.Close joins it",
+	"contrib/outbox/call.go":                       "a database call: call joins it, unless it is late or cancelled and the driver does not return",
 	"contrib/outbox/send.go":                       "the sends of a batch: send joins them",
 	"contrib/msgtrace/tracer.go":                   "sending traces: Tracer.Shutdown joins it",
 	"internal/client/produce/transaction_check.go": "transaction check workers and heartbeats to all masters: Producer.Close joins them",
