@@ -73,7 +73,7 @@ func Start(ctx context.Context, cfg Config) (*Relay, error) {
 
 // Flush waits until the relay finds no row to send, or ctx ends. It is for tests and short-lived programs.
 // nil means that brokers have all messages that were committed before the call. It fails if the database
-// does, if a row waits for a retry or a lock, and after Close with ErrClosed.
+// does, if a row waits for a retry, and after Close with ErrClosed. It waits for locked rows and late calls.
 func (r *Relay) Flush(ctx context.Context) error {
 	result := make(chan error, 1) // run does not wait for a caller that has left
 	select {
@@ -136,8 +136,9 @@ func (r *Relay) run(ctx context.Context, stopping <-chan struct{}) {
 			respond(err)
 		case progress:
 			wait = 0
+		case len(r.unrecorded) > 0: // a flush waits for locked rows
 		case len(flushes) > 0:
-			respond(r.obstacle(ctx))
+			respond(r.failure(ctx))
 		}
 		next = timers.After(wait)
 	}
@@ -186,11 +187,8 @@ func (r *Relay) record(ctx context.Context) error {
 	return nil
 }
 
-// obstacle returns the reason why a row stays in the table, if one does.
-func (r *Relay) obstacle(ctx context.Context) error {
-	if len(r.unrecorded) > 0 {
-		return fmt.Errorf("row %d is locked by another transaction", r.unrecorded[0].id)
-	}
+// failure returns the error of a row that waits for its retry, if there is one.
+func (r *Relay) failure(ctx context.Context) error {
 	failed, err := call(ctx, r.log, r.table.failure)
 	if err != nil || failed == nil {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
@@ -116,6 +117,12 @@ func TestOutboxReadsLargeBodiesOnce(t *testing.T) {
 	})
 }
 
+func (b *box) assertFlushWaits() {
+	ctx, cancel := context.WithTimeout(b.Context(), time.Second)
+	defer cancel()
+	assert.ErrorIs(b, b.relay.Flush(ctx), context.DeadlineExceeded)
+}
+
 func TestOutboxHoldsBackOnlyTheKeyOfALockedRow(t *testing.T) {
 	needsPostgres(t)
 	const correct = `UPDATE pocketmq_outbox SET message = '{"Topic":"jobs","ShardingKey":"a","Body":"YTE="}' WHERE id = 1`
@@ -145,7 +152,7 @@ func TestOutboxHoldsBackOnlyTheKeyOfALockedRow(t *testing.T) {
 				time.Sleep(2 * time.Second)
 
 				b.commit(keyed("a", []byte("a2")), keyed("b", []byte("b1")))
-				assert.ErrorContains(b, b.flush(), "row 1 is locked")
+				b.assertFlushWaits()
 				assert.Equal(b, c.during, b.sent())
 				assert.Contains(b, b.log.String(), "locked")
 
@@ -168,7 +175,7 @@ func TestOutboxPassesMoreLockedRowsThanABatch(t *testing.T) {
 		_, err := session.Exec(`UPDATE pocketmq_outbox SET last_error = ''`)
 		require.NoError(b, err)
 		b.commit(job("free"))
-		assert.ErrorContains(b, b.flush(), "is locked")
+		b.assertFlushWaits()
 		assert.Contains(b, b.sent(), "free")
 		require.NoError(b, session.Rollback())
 		require.NoError(b, b.flush())
