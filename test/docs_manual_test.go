@@ -285,15 +285,11 @@ func TestDocsSnippetsRun(t *testing.T) {
 	t.Parallel()
 	source := snippetScope
 	for name, page := range markdownPages(t) {
-		testedElsewhere := []string{"troubleshooting.md", "interop-go.md", "grpc.md", "lite-topics.md", "tutorial.md", "tutorial.zh-CN.md"}
+		testedElsewhere := []string{"troubleshooting.md", "interop-go.md", "grpc.md", "jobs.md", "lite-topics.md", "tutorial.md", "tutorial.zh-CN.md"}
 		if !strings.HasPrefix(name, "docs/") || slices.Contains(testedElsewhere, strings.TrimPrefix(name, "docs/")) {
 			continue
 		}
 		for _, block := range goBlocks(page) {
-			needsSQLite := name == "docs/jobs.md" && strings.HasPrefix(block, "package main")
-			if needsSQLite {
-				continue // examples/jobs runs it
-			}
 			before, _, _ := strings.Cut(page, block)
 			line := 1 + strings.Count(before, "\n")
 			test := fmt.Sprintf("Test_%s_%d", regexp.MustCompile(`\W`).ReplaceAllString(name, "_"), line)

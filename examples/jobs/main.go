@@ -1,4 +1,5 @@
-// Jobs is a shop on SQLite with background jobs. queue.go has its queue code, and docs/jobs.md explains it.
+// Jobs is a shop on SQLite with background jobs. queue.go has its queue code, periodic.go
+// a daily report, and docs/jobs.md explains them.
 //
 //	go run .
 //	curl -d email=ann@example.com -d express=true localhost:8080/orders/1
@@ -38,6 +39,7 @@ func main() {
 	mailEvery := flag.Duration("mail-every", 100*time.Millisecond, "least time between two e-mails")
 	flag.DurationVar(&s.remindAfter, "remind-after", 24*time.Hour, "time until an unpaid order gets a reminder")
 	flag.DurationVar(&s.transcodeTime, "transcode", 40*time.Minute, "duration of the long job")
+	flag.DurationVar(&s.reportEvery, "report-every", 24*time.Hour, "period of the report")
 	flag.Parse()
 	s.mailLimit = rate.NewLimiter(rate.Every(*mailEvery), 1)
 	s.sendMail = s.logMail

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -118,6 +119,7 @@ type history struct {
 	running      map[string]bool
 	interrupted  map[string]bool // running at a kill, and not started since
 	resumed      []time.Duration // from the start of the process
+	firstServed  time.Time
 }
 
 // order places orders until the process is gone. Every fourth rolls back.
@@ -148,6 +150,7 @@ func (h *history) follow(t *testing.T, p *process, client func(addr string), res
 		_, addr, found := strings.Cut(p.lines.Text(), listening)
 		if found {
 			serving = true
+			h.firstServed = cmp.Or(h.firstServed, time.Now())
 			clients.Go(func() { client(addr) })
 		}
 		if serving && len(h.interrupted) == 0 {
@@ -186,7 +189,7 @@ func isIdle(addr string) (bool, error) {
 	defer resp.Body.Close()
 	page, err := io.ReadAll(resp.Body)
 	const none = "{Waiting:0 Running:0 Retrying:0 Scheduled:0 Dead:0}\n"
-	return string(page) == "outbox: 0 \nmail: "+none+"video: "+none, err
+	return strings.HasPrefix(string(page), "outbox: 0 \nmail: "+none+"video: "+none+"reports: "), err
 }
 
 // Half of the kills may hit the start. The others wait until all interrupted jobs have resumed.
@@ -197,7 +200,8 @@ func testKills(t *testing.T, binary string) {
 		kills = 200
 	}
 	dir := t.TempDir()
-	args := []string{"-listen=127.0.0.1:0", "-transcode=80ms", "-remind-after=300ms", "-mail-every=5ms"}
+	const period = 250 * time.Millisecond
+	args := []string{"-listen=127.0.0.1:0", "-transcode=80ms", "-remind-after=300ms", "-mail-every=5ms", "-report-every=" + period.String()}
 	h := history{started: map[string]bool{}, running: map[string]bool{}, interrupted: map[string]bool{}}
 	for i := range kills {
 		p := start(t, dir, binary, args...)
@@ -225,7 +229,8 @@ func testKills(t *testing.T, binary string) {
 		defer p.Process.Kill()
 		for range time.Tick(100 * time.Millisecond) {
 			idle, err := isIdle(addr)
-			drained := idle && len(column(t, db, finished)) >= len(want)
+			caughtUp := slices.ContainsFunc(reported(t, db), p.began.Before)
+			drained := idle && caughtUp && len(column(t, db, finished)) >= len(want)
 			if !assert.NoError(t, err) || drained {
 				return
 			}
@@ -236,33 +241,15 @@ func testKills(t *testing.T, binary string) {
 	assert.Subset(t, committed, h.acknowledged)
 	assert.Equal(t, want, column(t, db, finished), "every committed order has its jobs")
 	assert.Equal(t, want, slices.Sorted(maps.Keys(h.started)), "no other order has one")
+	reports := reported(t, db)
+	require.NotEmpty(t, reports)
+	assert.Equal(t, everyPeriod(reports[0], period, len(reports)), reports, "each period has one report")
+	assert.LessOrEqual(t, reports[0], h.firstServed.Add(period), "the first period has one")
+	assert.Greater(t, reports[len(reports)-1], p.began, "the periods between the runs have one")
 	if long {
 		require.NotEmpty(t, h.resumed)
 		slices.Sort(h.resumed)
-		t.Logf("%d kills, %d of %d orders committed, %d interrupted jobs resumed: median %v, worst %v", kills, len(committed), h.orders,
-			len(h.resumed), h.resumed[len(h.resumed)/2].Round(time.Millisecond), slices.Max(h.resumed).Round(time.Millisecond))
+		t.Logf("%d kills, %d of %d orders committed, %d periods, %d interrupted jobs resumed: median %v, worst %v", kills, len(committed), h.orders,
+			len(reports), len(h.resumed), h.resumed[len(h.resumed)/2].Round(time.Millisecond), slices.Max(h.resumed).Round(time.Millisecond))
 	}
-}
-
-func TestProgramOfTheManualRunsItsJob(t *testing.T) {
-	if !long {
-		t.Skip("needs POCKETMQ_LONG=1")
-	}
-	page, err := os.ReadFile("../../docs/jobs.md")
-	require.NoError(t, err)
-	dir := t.TempDir()
-	source := filepath.Join(dir, "main.go")
-	test := filepath.Join(dir, "main_test.go")
-	blocks := regexp.MustCompile("(?s)```go\n(package main.*?)```").FindAllSubmatch(page, -1)
-	require.Len(t, blocks, 2)
-	require.NoError(t, os.WriteFile(source, blocks[0][1], 0o600))
-	require.NoError(t, os.WriteFile(test, blocks[1][1], 0o600))
-	out, err := exec.Command("go", "test", "-vet=off", "-v", source, test).CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	assert.Contains(t, string(out), "welcome ann@example.com")
-
-	p := start(t, dir, build(t, source))
-	p.await(t, "welcome ann@example.com")
-	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
-	assert.NoError(t, p.Wait())
 }

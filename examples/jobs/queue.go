@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -31,7 +32,8 @@ func (s *shop) embed(ctx context.Context, dir string) (broker, error) {
 
 // startJobs starts the workers and the relay. Mail has its own workers, so its rate limit holds up no video.
 func (s *shop) startJobs(ctx context.Context, b broker) (*outbox.Relay, error) {
-	for _, queue := range []string{"mail", "video"} {
+	handlers := map[string]func(context.Context, *pocketmq.MessageExt) error{"mail": s.work, "video": s.work, "reports": s.report}
+	for queue, handler := range handlers {
 		err := b.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: queue, ReadQueues: urgent + 1, MessageType: pocketmq.MessageTypePriority})
 		if err != nil {
 			return nil, err
@@ -43,7 +45,7 @@ func (s *shop) startJobs(ctx context.Context, b broker) (*outbox.Relay, error) {
 			Pop:            true,
 			Concurrency:    4,
 			ConsumeTimeout: -1,
-			Handler:        pocketmq.EachMessage(s.work),
+			Handler:        pocketmq.EachMessage(handler),
 		})
 		if err != nil {
 			return nil, err
@@ -53,7 +55,15 @@ func (s *shop) startJobs(ctx context.Context, b broker) (*outbox.Relay, error) {
 	if err != nil {
 		return nil, err
 	}
-	return outbox.Start(ctx, outbox.Config{DB: s.db, Producer: p, Logger: s.log})
+	relay, err := outbox.Start(ctx, outbox.Config{DB: s.db, Producer: p, Logger: s.log})
+	if err != nil {
+		return nil, err
+	}
+	err = s.scheduleReport(ctx)
+	if err != nil {
+		return nil, errors.Join(err, relay.Close())
+	}
+	return relay, nil
 }
 
 // addJobs adds an order's jobs, which run only if tx commits.
@@ -89,7 +99,7 @@ func (s *shop) writeStatus(ctx context.Context, w io.Writer, admin *pocketmq.Adm
 		return err
 	}
 	fmt.Fprintln(w, "outbox:", unsent, reason.String)
-	for _, queue := range []string{"mail", "video"} {
+	for _, queue := range []string{"mail", "video", "reports"} {
 		counts, err := admin.JobCounts(ctx, queue)
 		if err != nil {
 			return err

@@ -13,7 +13,9 @@ import (
 
 const schema = `
 CREATE TABLE IF NOT EXISTS orders (id TEXT PRIMARY KEY, email TEXT NOT NULL CHECK (email LIKE '%@%'), paid BOOLEAN NOT NULL DEFAULT FALSE);
-CREATE TABLE IF NOT EXISTS done (job TEXT, order_id TEXT, PRIMARY KEY (job, order_id))`
+CREATE TABLE IF NOT EXISTS done (job TEXT, order_id TEXT, PRIMARY KEY (job, order_id));
+CREATE TABLE IF NOT EXISTS schedule (job TEXT PRIMARY KEY, due BIGINT NOT NULL);
+CREATE TABLE IF NOT EXISTS reports (period_end BIGINT NOT NULL, orders BIGINT NOT NULL)`
 
 // shop sells videos. Its mail server and its transcoder are simulated.
 type shop struct {
@@ -23,6 +25,7 @@ type shop struct {
 	mailLimit     *rate.Limiter
 	remindAfter   time.Duration
 	transcodeTime time.Duration
+	reportEvery   time.Duration
 }
 
 type order struct {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -76,6 +77,7 @@ func newShop(t *testing.T, transcodeTime time.Duration) (*shop, *mailbox) {
 		mailLimit:     rate.NewLimiter(1, 1),
 		remindAfter:   24 * time.Hour,
 		transcodeTime: transcodeTime,
+		reportEvery:   24 * time.Hour,
 	}, mail
 }
 
@@ -157,5 +159,59 @@ func TestAJobWithAMistypedTopicStaysVisible(t *testing.T) {
 		require.NoError(t, tx.Commit())
 		time.Sleep(5 * time.Second)
 		assert.Regexp(t, `outbox: 1 .*"mial"`, status(t, s, b))
+	})
+}
+
+// reported returns the end of each report's period, in the order of the commits.
+func reported(t *testing.T, db *sql.DB) (ends []time.Time) {
+	for _, text := range column(t, db, `SELECT period_end FROM reports ORDER BY rowid`) {
+		millis, err := strconv.ParseInt(text, 10, 64)
+		require.NoError(t, err)
+		ends = append(ends, time.UnixMilli(millis))
+	}
+	return ends
+}
+
+func everyPeriod(first time.Time, period time.Duration, n int) (ends []time.Time) {
+	for i := range n {
+		ends = append(ends, first.Add(time.Duration(i)*period))
+	}
+	return ends
+}
+
+func TestEachPeriodHasOneReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		s, _ := newShop(t, time.Second)
+		s.reportEvery = 10 * time.Second
+		first := time.Now().Add(s.reportEvery)
+		run := func(dir string, d time.Duration) {
+			b, err := s.embed(ctx, dir)
+			require.NoError(t, err)
+			defer b.Shutdown(ctx)
+			relay, err := s.startJobs(ctx, b)
+			require.NoError(t, err)
+			defer relay.Close()
+			time.Sleep(d)
+		}
+		assertReports := func(n int, why string) {
+			t.Helper()
+			assert.Equal(t, everyPeriod(time.UnixMilli(first.UnixMilli()), s.reportEvery, n), reported(t, s.db), why)
+		}
+
+		dir := t.TempDir()
+		for range 3 {
+			run(dir, 3*time.Second)
+		}
+		assertReports(0, "a start runs no report early")
+		run(dir, 16*time.Second)
+		assertReports(2, "the copies of four starts have one effect")
+
+		time.Sleep(30 * time.Second)
+		run(dir, 2*time.Second)
+		assertReports(5, "the periods without a process follow in order")
+
+		run(t.TempDir(), 10*time.Second)
+		assertReports(6, "a start replaces a lost job")
 	})
 }
