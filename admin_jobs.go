@@ -3,6 +3,7 @@ package pocketmq
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -86,4 +87,69 @@ func (a *Admin) Jobs(ctx context.Context, group string, state JobState, max int)
 		}
 	}
 	return list, err
+}
+
+// FindJobs returns the jobs of a consumer group whose message has key as one of its Keys, or as its MsgID.
+// Those without a due time come first. The result is empty once the group has consumed or given up the
+// message. A dead letter that was resent is found beside its new job until it is deleted. The cost grows
+// with the stored messages of that key, not with the number of jobs. AdminConfig.Timeout limits each request.
+//
+// It needs SUB or Get on the group and on the topics of those jobs. If some masters fail, the results of the
+// others are returned with an error. Errors: those of JobCounts; ErrInvalidConfig for an empty key or one with a space.
+func (a *Admin) FindJobs(ctx context.Context, group, key string) (list []Job, _ error) {
+	p := configErrors{what: "query of jobs"}
+	if key == "" || strings.Contains(key, " ") {
+		p.add("the key is %q, must be one key or message ID", key)
+	}
+	err := cmp.Or(a.requireGroup(ctx, group), p.err())
+	if err != nil {
+		return nil, err
+	}
+	found, err := callWithin(ctx, a, perRequest, "find jobs of group "+group+" by key", func(ctx context.Context) ([]admin.Job, error) {
+		return a.impl.FindJobs(ctx, group, key)
+	})
+	for _, job := range found {
+		list = append(list, Job{job.Message, JobState(job.State), job.Due})
+	}
+	return list, err
+}
+
+// RunJobNow makes a retrying or scheduled job of FindJobs or Jobs due now. It keeps its failures. The call does
+// nothing if the job is waiting, running or finished, or has failed again since it was listed, so it is safe
+// to repeat. Durability, permissions and errors are those of CancelJob, except that a running job is no error.
+func (a *Admin) RunJobNow(ctx context.Context, group string, job Job) error {
+	return a.changeJob(ctx, "run", group, job, false)
+}
+
+// CancelJob gives up a waiting, retrying or scheduled job of FindJobs or Jobs. The group has then finished
+// the message: it is not delivered again and leaves no dead letter, and its lite topic or ordered queue
+// continues. Other groups still get it. The call also succeeds if the job has been consumed or has become a dead
+// letter meanwhile, so it is safe to repeat. The change is synced, and replicated like a send.
+//
+// It needs SUB or Update on the group and on the job's topic. AdminConfig.Timeout limits each request.
+//
+// Errors: ErrIllegalOperation for a dead job, and while a consumer has the job: repeat the call when
+// its handler has returned. ErrNotSupported for a scheduled message that another group would get too, for
+// a job in a queue that a connected consumer pulls, in a broadcasting group, and at RocketMQ's broker.
+// ErrInvalidConfig for an empty Job; ErrDiskFull, ErrUnreachable, ErrTimeout.
+func (a *Admin) CancelJob(ctx context.Context, group string, job Job) error {
+	return a.changeJob(ctx, "cancel", group, job, true)
+}
+
+func (a *Admin) changeJob(ctx context.Context, verb, group string, job Job, givesUp bool) error {
+	if err := a.requireGroup(ctx, group); err != nil {
+		return err
+	}
+	_, err := callWithin(ctx, a, perRequest, verb+" a job of group "+group, func(ctx context.Context) (none struct{}, _ error) {
+		switch {
+		case job.MessageExt == nil || job.MsgID == "" || job.Queue.BrokerName == "":
+			return none, fmt.Errorf("%w: the Job is empty; take one from FindJobs or Jobs", ErrInvalidConfig)
+		case job.State == JobDead:
+			return none, fmt.Errorf("%w: job %s is a dead letter; resend or delete that", ErrIllegalOperation, job.MsgID)
+		case job.MsgID == job.OffsetMsgID:
+			return none, fmt.Errorf("%w: the producer of job %s has given it no message ID", ErrNotSupported, job.MsgID)
+		}
+		return none, a.impl.ChangeJob(ctx, group, job.MessageExt, givesUp)
+	})
+	return err
 }

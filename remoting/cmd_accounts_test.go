@@ -27,9 +27,9 @@ var requestsByNeed = map[string]string{
 	"Pub":     "SendMessage SendReply RecallMessage EndTransaction",
 	"Sub": `PullMessage PopMessage AckMessage BatchAck ChangeInvisibleTime PeekMessage Notification PollingInfo QueryAssignment
 		Heartbeat UnregisterClient ConsumerSendMsgBack LockQueues UnlockQueues CheckClientConfig SyncLite`,
-	"Sub Get": `QueryMessage ViewMessage GetConsumerList QueryConsumerOffset ListUnfinished GetGroupConfig ListSubscriptions GetConsumeStats
+	"Sub Get": `ListJobs QueryMessage ViewMessage GetConsumerList QueryConsumerOffset ListUnfinished GetGroupConfig ListSubscriptions GetConsumeStats
 		GetConsumerConnection GetConsumerStatus GetConsumeTimeSpan GetGroupTopics GetSubscription QueryConsumeQueue GetLiteClientInfo GetLiteGroupInfo`,
-	"Sub Update":  "UpdateConsumerOffset",
+	"Sub Update":  "UpdateConsumerOffset ChangeJob",
 	"Pub Sub Get": "GetMaxOffset GetMinOffset SearchOffset GetEarliestStoreTime GetTopicStats GetTopicConfig",
 	"Create":      "CreateTopic CreateTopicList UpdateGroup UpdateGroupList",
 	"Update":      "ResetOffset SetRequestMode UpdateSubscription UpdateBrokerConfig",
@@ -38,7 +38,7 @@ var requestsByNeed = map[string]string{
 	"List":        "GetAllTopics GetTopicsByCluster GetAllTopicConfig GetAllGroupConfig",
 	"admin": `CreateUser UpdateUser DeleteUser CreateACL UpdateACL DeleteACL
 		GetAllRequestModes ReadReplica ReadBackup ReadSnapshot
-		ListScheduled CountJobs ListJobs DeleteDeadLetters ResumeCheckHalfMessage ListTransactions CompactTopic CloneGroupOffset
+		ListScheduled CountJobs DeleteDeadLetters ResumeCheckHalfMessage ListTransactions CompactTopic CloneGroupOffset
 		GetAllConsumerOffset GetAllDelayOffset NotifyMinBrokerID GetEpochCache GetBrokerConsumeStats GetProducerConnection GetProducers
 		GetBrokerSystemTopics DeleteExpired CleanUnusedTopics ConsumeMessageDirectly
 		GetBrokerLiteInfo GetParentTopicInfo GetLiteTopicInfo TriggerLiteDispatch CatchUp MergeBrokerList ListLightQueues

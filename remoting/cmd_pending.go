@@ -72,6 +72,7 @@ func pendingCommands() []codec {
 				b.text("state", &q.State)
 				b.int("maxNum", &q.Max)
 				b.text("after", &q.After, omitZero)
+				b.text("key", &q.Key, omitZero)
 			},
 			func(b *binder, r *protocol.ListJobsResponse) {
 				b.object(func(o object) {
@@ -79,11 +80,21 @@ func pendingCommands() []codec {
 						o.text("consumerGroup", &j.Group)
 						o.time("dueTimestamp", &j.Due)
 						storedRecord(o, &j.Record)
+						o.text("state", &j.State, omitZero)
 						o.text("topic", &j.Topic)
 					})
 					o.text("next", &r.Next)
 				})
 			}),
+
+		define(spec{to: toBroker},
+			func(b *binder, q *protocol.ChangeJobRequest) {
+				b.text("consumerGroup", &q.Group)
+				b.text("topic", &q.Topic)
+				b.text("msgId", &q.MsgID)
+				b.bool("giveUp", &q.GiveUp)
+				b.int("failures", &q.Failures, omitZero)
+			}, nil),
 
 		define(spec{to: toBroker, body: bodyTable},
 			func(b *binder, q *protocol.DeleteDeadLettersRequest) {

@@ -148,9 +148,10 @@ func examplesOf() []example {
 			Messages: []protocol.ScheduledRecord{{Topic: "T", Due: at, Record: []byte("record")}}, Next: 2,
 		}),
 		exchange(protocol.CountJobsRequest{Group: "G"}, protocol.CountJobsResponse{Waiting: 1, Running: 2, Retrying: 3, Scheduled: 4, Dead: 5}),
-		exchange(protocol.ListJobsRequest{Group: "G", State: protocol.JobRetrying, Max: 1, After: "a"}, protocol.ListJobsResponse{
-			Jobs: []protocol.JobRecord{{Group: "G", Topic: "T", Due: at, Record: []byte("record")}}, Next: "b",
+		exchange(protocol.ListJobsRequest{Group: "G", State: protocol.JobRetrying, Max: 1, After: "a", Key: "k"}, protocol.ListJobsResponse{
+			Jobs: []protocol.JobRecord{{Group: "G", Topic: "T", Due: at, Record: []byte("record"), State: protocol.JobRetrying}}, Next: "b",
 		}),
+		exchange(protocol.ChangeJobRequest{Group: "G", Topic: "T", MsgID: "id", GiveUp: true, Failures: 2}, protocol.ChangeJobResponse{}),
 		exchange(protocol.ListLightQueuesRequest{After: "%LMQ%a"}, protocol.ListLightQueuesResponse{Topics: []string{"%LMQ%b"}, Next: "%LMQ%b"}),
 		exchange(protocol.DeleteDeadLettersRequest{Group: "G", QueueID: 1, Letters: []protocol.StoredLetter{{Offset: 2, Position: 9}}},
 			protocol.DeleteDeadLettersResponse{}),

@@ -49,6 +49,7 @@ func requestCodes() (brokers, nameServers, clients []requestCode) {
 		{31022, "DEFER_CHANGE (PocketMQ only)"}, {31023, "CATCH_UP (PocketMQ only)"},
 		{31030, "LIST_SCHEDULED (PocketMQ only)"}, {31031, "LIST_UNFINISHED (PocketMQ only)"}, {31032, "DELETE_DEAD_LETTERS (PocketMQ only)"},
 		{31033, "LIST_LIGHT_QUEUES (PocketMQ only)"}, {31034, "COUNT_JOBS (PocketMQ only)"}, {31035, "LIST_JOBS (PocketMQ only)"},
+		{31036, "CHANGE_JOB (PocketMQ only)"},
 		{31040, "READ_BACKUP (PocketMQ only)"},
 		{31041, "READ_SNAPSHOT (PocketMQ only)"},
 		{31060, "UPDATE_SUBSCRIPTION (PocketMQ only)"}, {31061, "LIST_SUBSCRIPTIONS (PocketMQ only)"},

@@ -19,6 +19,8 @@ type reader struct {
 
 	chosen    unitPool
 	responses bufpool.Pool
+
+	lightCopies lightCopies
 }
 
 // GetRequest selects the records of a queue from an offset.

@@ -100,6 +100,27 @@ func (c *Caller) AuthorizeRecords(q protocol.Info, records [][]byte, isMember fu
 	return nil
 }
 
+// AuthorizeJobs checks the jobs that an authorized request has read. Unless the caller is an administrator,
+// it needs SUB or Get on the topic to which each was sent. A nil Caller is allowed.
+func (c *Caller) AuthorizeJobs(jobs []protocol.JobRecord) error {
+	if c == nil || c.account == nil {
+		return nil
+	}
+	c = c.current()
+	if c.IsAdmin() {
+		return nil
+	}
+	readable := func(topic string) bool { return c.Topic(topic, acl.Sub|actGet) == nil }
+	for _, job := range jobs {
+		v := message.View(job.Record)
+		topic, properties := string(v.Topic()), string(v.Properties())
+		if c.account == nil || c.deniesOrigin(topic, topic, properties) || !slices.ContainsFunc(origins(topic, topic, properties), readable) {
+			return c.deny("SUB on the topic of a job of group %q", truncate.Name(job.Group))
+		}
+	}
+	return nil
+}
+
 // RecordAt requires the permission to read a stored message, through its topic or one of
 // its light queues. The denial does not name the topic, because the caller may be guessing
 // positions. An error of read is returned too: the record could exist a moment later.

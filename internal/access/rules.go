@@ -63,6 +63,14 @@ func Commit(c *Caller, q protocol.Request) error {
 	return c.both(info.Group, info.Topic, acl.Sub|actUpdate)
 }
 
+// ChangeJob allows administrators, and the accounts that may commit.
+func ChangeJob(c *Caller, q protocol.Request) error {
+	if c.IsAdmin() {
+		return nil
+	}
+	return Commit(c, q)
+}
+
 // DescribeTopic allows administrators, and accounts with PUB, SUB or Get on the topic. Use
 // it for queries that return no message.
 func DescribeTopic(c *Caller, q protocol.Request) error {

@@ -138,6 +138,8 @@ func (c *conn) releaseRecords(caller *access.Caller, q protocol.Request, info pr
 		records = r.Records
 	case *protocol.QueryMessageResponse:
 		records = r.Records
+	case *protocol.ListJobsResponse: // its handler has released the records
+		return caller.AuthorizeJobs(r.Jobs)
 	case *protocol.ViewMessageResponse: // its rule has checked the record
 		r.Record = statemark.Release(r.Record, added)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
@@ -46,7 +47,7 @@ func (b *Broker) countJobs(ctx context.Context, _ *node.Session, q *protocol.Cou
 	}, nil
 }
 
-func (b *Broker) listJobs(ctx context.Context, _ *node.Session, q *protocol.ListJobsRequest) (*protocol.ListJobsResponse, error) {
+func (b *Broker) listJobs(ctx context.Context, _ *node.Session, q *protocol.ListJobsRequest) (resp *protocol.ListJobsResponse, _ error) {
 	after, err := parseJobsRequest(q)
 	if err != nil {
 		return nil, err
@@ -55,10 +56,32 @@ func (b *Broker) listJobs(ctx context.Context, _ *node.Session, q *protocol.List
 	if err != nil {
 		return nil, err
 	}
+	if q.Key != "" {
+		err = b.findJobs(ctx, scope, q.Key, func(s *jobSearch) (err error) {
+			resp, err = b.pageOfJobs(ctx, scope, q, after, s.ranges(q.State))
+			return err
+		})
+		return resp, err
+	}
 	ranges, err := b.jobRanges(ctx, scope, q.State)
 	if err != nil {
 		return nil, err
 	}
+	return b.pageOfJobs(ctx, scope, q, after, ranges)
+}
+
+// mayListJobs lets a group's consumers look up a key. The caller's topics are checked in the response.
+func mayListJobs(c *access.Caller, q *protocol.ListJobsRequest) error {
+	if q.Key == "" {
+		return access.Admin(c, q)
+	}
+	return access.DescribeGroup(c, q)
+}
+
+// pageOfJobs reads the jobs of sorted ranges, from a cursor on.
+func (b *Broker) pageOfJobs(
+	ctx context.Context, scope progress.Scope, q *protocol.ListJobsRequest, after pop.Span, ranges []jobRange,
+) (*protocol.ListJobsResponse, error) {
 	resp, bytes := &protocol.ListJobsResponse{}, 0
 	for _, r := range ranges {
 		order := compareJobQueues(r.Span, after)
@@ -78,6 +101,9 @@ func (b *Broker) listJobs(ctx context.Context, _ *node.Session, q *protocol.List
 				break
 			}
 			job := protocol.JobRecord{Group: cmp.Or(q.Group, r.Group), Topic: cmp.Or(r.Topic, string(v.Topic())), Record: statemark.Release(v, b.origin)}
+			if q.State == "" {
+				job.State = r.State
+			}
 			if r.Due != 0 {
 				job.Due = time.UnixMilli(r.Due)
 			}
@@ -96,6 +122,12 @@ func parseJobsRequest(q *protocol.ListJobsRequest) (at pop.Span, err error) {
 	states := []string{protocol.JobWaiting, protocol.JobRunning, protocol.JobRetrying, protocol.JobScheduled, protocol.JobDead}
 	if q.Group == "" {
 		states = []string{protocol.JobRetrying}
+	}
+	if q.Key != "" {
+		states = append(states, "")
+	}
+	if q.Key != "" && q.Group == "" {
+		return at, protocol.Errorf(protocol.InvalidParameter, "list jobs with a key: name a group too")
 	}
 	if !slices.Contains(states, q.State) || q.Max < 1 {
 		return at, protocol.Errorf(protocol.InvalidParameter, "list %d jobs in state %.20q: request at least 1, in one of %v", q.Max, q.State, states)
@@ -122,6 +154,10 @@ func (b *Broker) jobScope(ctx context.Context, group string) (progress.Scope, er
 	if scope.Positionless() {
 		return scope, protocol.Errorf(protocol.QueryNotFound, "%s", scope.Unknown())
 	}
+	return b.withKeptTopics(scope), b.log.CatchUp(ctx)
+}
+
+func (b *Broker) withKeptTopics(scope progress.Scope) progress.Scope {
 	topics := slices.Clone(scope.Topics)
 	for _, record := range b.progress.Subscriptions(scope) {
 		if b.meta.KeepsUnconsumed() && groups.Keeps(record) {
@@ -130,7 +166,7 @@ func (b *Broker) jobScope(ctx context.Context, group string) (progress.Scope, er
 	}
 	slices.Sort(topics)
 	scope.Topics = slices.Compact(topics)
-	return scope, b.log.CatchUp(ctx)
+	return scope
 }
 
 // queuedJobs calls visit for the jobs that are in a queue.
@@ -203,15 +239,23 @@ func (b *Broker) jobRanges(ctx context.Context, scope progress.Scope, state stri
 		if err != nil {
 			return nil, err
 		}
-		for i, s := range pending {
-			ranges = append(ranges, jobRange{pop.Span{From: s.position, To: s.position + 1, State: state, Due: s.Due.UnixMilli()}, &pending[i]})
+		for i := range pending {
+			ranges = append(ranges, scheduledRange(&pending[i], state))
 		}
 		fallthrough
 	default:
 		b.queuedJobs(scope, add)
 	}
-	slices.SortFunc(ranges, func(a, b jobRange) int { return cmp.Or(compareJobQueues(a.Span, b.Span), cmp.Compare(a.From, b.From)) })
+	sortJobs(ranges)
 	return ranges, nil
+}
+
+func scheduledRange(s *Scheduled, state string) jobRange {
+	return jobRange{pop.Span{From: s.position, To: s.position + 1, State: state, Due: s.Due.UnixMilli()}, s}
+}
+
+func sortJobs(ranges []jobRange) {
+	slices.SortFunc(ranges, func(a, b jobRange) int { return cmp.Or(compareJobQueues(a.Span, b.Span), cmp.Compare(a.From, b.From)) })
 }
 
 // takeJob removes the first job from r, or returns nil if it has none.

@@ -159,10 +159,15 @@ func (b *Broker) scheduledInLevels(ctx context.Context, pending []int64, first i
 				return nil, cmp.Or(err, store.ErrNoRecord)
 			}
 			for _, u := range units {
-				list = append(list, Scheduled{time.UnixMilli(u.TagsCode - b.shifts.Since(u.Position)), u.Position, level, offset})
+				list = append(list, b.inLevel(level, u))
 				offset++
 			}
 		}
 	}
 	return list, nil
+}
+
+// inLevel returns the message of a delay level's entry.
+func (b *Broker) inLevel(level int, u store.Unit) Scheduled {
+	return Scheduled{time.UnixMilli(u.TagsCode - b.shifts.Since(u.Position)), u.Position, level, u.Offset}
 }

@@ -270,7 +270,8 @@ func (b *Broker) wireAdministration(deleted pop.Deleted, scanner *scan.Scanner) 
 		Holds: b.catchUp.HoldsRetention,
 	})
 	node.Handle(b.mux, b.countJobs, access.Admin, node.MasterOnly)
-	node.Handle(b.mux, b.listJobs, access.Admin, node.MasterOnly)
+	node.Handle(b.mux, b.listJobs, access.Typed(mayListJobs), node.MasterOnly)
+	node.Handle(b.mux, b.changeJob, access.ChangeJob, node.MasterOnly)
 	node.Handle(b.mux, b.listScheduled, access.Admin, node.MasterOnly)
 	node.Handle(b.mux, b.readBackup, access.Admin, node.NoLease)
 }

@@ -11,21 +11,26 @@ import (
 // their files can be deleted. One record takes a message out of its level and opens the timer.
 func (s *Service) Move(ctx context.Context, upTo int64) error {
 	for level := range s.Offsets() {
-		for more := true; more; {
-			err := s.Exclusively(ctx, func() (err error) {
-				more, err = s.moveSome(level, upTo)
-				return err
-			})
-			if err != nil {
-				return err
-			}
+		if err := s.MoveLevel(ctx, level, upTo, s.log.Move); err != nil {
+			return err
 		}
 	}
 	return s.Persist(ctx) // the log does not record a skipped message
 }
 
+// MoveLevel is Move for one level. It passes the timers to write, and saves no progress.
+func (s *Service) MoveLevel(ctx context.Context, level int, upTo int64, write func(...message.Record) error) (err error) {
+	for more := true; more && err == nil; {
+		err = s.Exclusively(ctx, func() (err error) {
+			more, err = s.moveSome(level, upTo, write)
+			return err
+		})
+	}
+	return err
+}
+
 // moveSome moves the first messages of a level, and reports whether there may be more.
-func (s *Service) moveSome(level int, upTo int64) (more bool, _ error) {
+func (s *Service) moveSome(level int, upTo int64, write writer) (more bool, _ error) {
 	next := s.clamp(level)
 	positions, err := s.log.Positions(level, next, maxRound)
 	if err != nil {
@@ -52,7 +57,7 @@ func (s *Service) moveSome(level int, upTo int64) (more bool, _ error) {
 		r.StoreHost = waiting.StoreHost() // part of its offset message ID
 		s.log.AsTimer(r, positions[i], due[i])
 	}
-	end, err := s.forward(level, next, min(n, len(due)), asTimer, s.log.Move)
+	end, err := s.forward(level, next, min(n, len(due)), asTimer, write)
 	return end > next, err
 }
 

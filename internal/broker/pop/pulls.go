@@ -89,7 +89,7 @@ func (s *Service) matches(f scan.Filter, v message.View) bool {
 
 // Failures returns the attempts that a group has used up on a stored message with POP, or in a window.
 func (s *State) Failures(group string, v message.View) (n int32) {
-	for k, offset := range placesOf(group, v) {
+	for k, offset := range PlacesOf(group, v) {
 		s.view(k, func(q *queue) {
 			if e := q.find(offset); e != nil {
 				n = max(n, e.failures(time.Now().UnixMilli()))
@@ -99,8 +99,8 @@ func (s *State) Failures(group string, v message.View) (n int32) {
 	return n
 }
 
-// placesOf yields the queues in which a group may read a stored message, with its offsets.
-func placesOf(group string, v message.View) iter.Seq2[Key, int64] {
+// PlacesOf yields the queues in which a group may read a stored message, with its offsets.
+func PlacesOf(group string, v message.View) iter.Seq2[Key, int64] {
 	return func(yield func(Key, int64) bool) {
 		topic := string(v.Topic())
 		if !yield(Key{group, topic, int(v.QueueID())}, v.QueueOffset()) || message.HoldsCopies(topic) {

@@ -70,7 +70,7 @@ func (s *Service) openFirst(k Key, offset int64) (pin int64, _ error) {
 
 // IsReplaced reports whether a message that a group has not finished has a replacement.
 func (s *Service) IsReplaced(group string, v message.View) (isReplaced bool) {
-	for k, offset := range placesOf(group, v) {
+	for k, offset := range PlacesOf(group, v) {
 		committed, _ := s.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
 		s.State.view(k, func(q *queue) {
 			if e := q.find(offset); e != nil && e.replaced {

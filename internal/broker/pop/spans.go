@@ -1,8 +1,10 @@
 package pop
 
 import (
+	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -30,6 +32,46 @@ func (e *entry) span(k Key, state string, now int64) Span {
 	return s
 }
 
+// state returns the job state of an entry. blocked means that it follows a retry in an ordered queue.
+func (e *entry) state(blocked bool, pulled, now int64) string {
+	leased := e.deadline > now && e.deliveries > 0 && e.held()
+	switch {
+	case blocked:
+	case e.awaitsRetry(now):
+		return protocol.JobRetrying
+	case leased || e.offset < pulled:
+		return protocol.JobRunning
+	}
+	return protocol.JobWaiting
+}
+
+// keepsOrder reports whether a retry blocks the later messages of a queue.
+func (q *queue) keepsOrder(k Key) bool {
+	return q.ordered || q.attempt == neverPopped || lite.IsQueue(k.Topic)
+}
+
+// blocks reports whether a retry blocks the message at an offset. Only the first entries of an ordered queue can be one.
+func (q *queue) blocks(k Key, offset, now int64) bool {
+	first := q.entries[:min(len(q.entries), protocol.MaxPopMessages)]
+	isEarlierRetry := func(e entry) bool { return !e.closed && e.offset < offset && e.awaitsRetry(now) }
+	return q.keepsOrder(k) && slices.ContainsFunc(first, isEarlierRetry)
+}
+
+// SpanAt is Spans for one offset, at a cost that does not grow with the entries. It returns false for a finished message.
+func (s *State) SpanAt(k Key, offset, pulled int64) (span Span, isOpen bool) {
+	now := time.Now().UnixMilli()
+	s.viewAny(k, func(q *queue) {
+		e := q.find(offset)
+		if e == nil && offset >= q.next {
+			e = &entry{offset: offset}
+		}
+		if e != nil {
+			span, isOpen = e.span(k, e.state(q.blocks(k, offset, now), pulled, now), now), true
+		}
+	})
+	return span, isOpen
+}
+
 // Spans calls visit for a group's unfinished messages between two offsets. Its members have pulled
 // those below pulled. visit must not call s.
 func (s *State) Spans(k Key, from, pulled, end int64, visit func(Span)) {
@@ -40,17 +82,8 @@ func (s *State) Spans(k Key, from, pulled, end int64, visit func(Span)) {
 			if e.offset < from {
 				continue
 			}
-			leased := e.deadline > now && e.deliveries > 0 && e.held()
-			state := protocol.JobWaiting
-			switch {
-			case blocked:
-			case e.awaitsRetry(now):
-				state = protocol.JobRetrying
-				blocked = q.ordered || q.attempt == neverPopped
-			case leased || e.offset < pulled:
-				state = protocol.JobRunning
-			}
-			visit(e.span(k, state, now))
+			visit(e.span(k, e.state(blocked, pulled, now), now))
+			blocked = blocked || e.awaitsRetry(now) && q.keepsOrder(k)
 		}
 		from = max(from, q.next)
 	})

@@ -219,16 +219,16 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 }
 
 // saveOffsets makes the offsets of queues as durable as the records that follow.
-func (w *worker) saveOffsets(queues []change) error {
-	if w.Log.Replica.Failover() {
+func (s *Service) saveOffsets(queues []change) error {
+	if s.Log.Replica.Failover() {
 		for _, c := range queues {
-			w.Log.Meta.Offsets.Decide(c.Group, c.Topic, c.Queue)
+			s.Log.Meta.Offsets.Decide(c.Group, c.Topic, c.Queue)
 		}
 	}
-	if _, err := w.Log.Meta.LogChanges(); err != nil {
+	if _, err := s.Log.Meta.LogChanges(); err != nil {
 		return err
 	}
-	if err := w.Log.Meta.Offsets.Persist(); err != nil {
+	if err := s.Log.Meta.Offsets.Persist(); err != nil {
 		return protocol.Errorf(protocol.SystemError, "consumer offsets not saved: %v", err)
 	}
 	return nil

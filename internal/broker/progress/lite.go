@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -103,12 +104,32 @@ func (t *Tracker) LiteQueues(group, parent string, all bool) iter.Seq[protocol.C
 	all = all || t.Meta.Groups.Lite(group).Wildcard
 	return func(yield func(protocol.ConsumeStats) bool) {
 		for queue := range t.Meta.LiteQueues(parent) {
-			_, started := t.Meta.Offsets.Query(group, queue, 0)
-			if (all || started || t.Lite.Reads(group, queue)) && !yield(t.Queue(Scope{Group: group}, queue, 0)) {
+			if (all || t.hasChosen(group, queue)) && !yield(t.Queue(Scope{Group: group}, queue, 0)) {
 				return
 			}
 		}
 	}
+}
+
+// hasChosen reports whether a group has an offset in a lite topic, or subscribes to it by name.
+func (t *Tracker) hasChosen(group, queue string) bool {
+	_, started := t.Meta.Offsets.Query(group, queue, 0)
+	return started || t.Lite.Reads(group, queue)
+}
+
+// HasQueue reports whether a stored queue is among the Parts of Queues.
+func (t *Tracker) HasQueue(s Scope, topic string, id int) bool {
+	owner := lite.Topic(topic).Owner()
+	if !slices.Contains(s.Counted(), owner) {
+		return false
+	}
+	readsLite := t.ReadsLite(s.Group, owner)
+	if owner != topic {
+		return readsLite && (t.Meta.Groups.Lite(s.Group).Wildcard || t.hasChosen(s.Group, topic))
+	}
+	config, _ := t.Meta.Topics.Get(topic)
+	readsOwnQueues := !readsLite || t.Meta.HasOffsets(s.Group, topic)
+	return readsOwnQueues && id < config.ReadQueues && t.Counts(s, topic, id)
 }
 
 func (t *Tracker) liteSum(group, parent string, all bool) protocol.ConsumeStats {

@@ -2,6 +2,7 @@ package timer
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
@@ -11,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // recall cancels a pending timer. Java: RecallMessageProcessor.
@@ -32,7 +34,7 @@ func (s *Service) recall(ctx context.Context, _ *node.Session, q *protocol.Recal
 		return nil, protocol.Errorf(protocol.IllegalOperation, "recall failed: the handle is for topic %q on %q, not %s on %s",
 			truncate.Name(h.Topic), truncate.Name(h.Broker), q.Topic, s.log.Env.Name)
 	}
-	if err := s.Exclusively(ctx, func() error { return s.cancel(h) }); err != nil {
+	if err := s.Exclusively(ctx, func() error { return s.cancel(ctx, h) }); err != nil {
 		return nil, err
 	}
 	if err := s.log.Replica.AwaitDurable(ctx); err != nil {
@@ -43,7 +45,7 @@ func (s *Service) recall(ctx context.Context, _ *node.Session, q *protocol.Recal
 
 // cancel closes the timers of a handle. Earlier attempts of a retried send may have stored
 // copies that are due sooner. If none is pending, an earlier recall has closed them.
-func (s *Service) cancel(h recall.Handle) error {
+func (s *Service) cancel(ctx context.Context, h recall.Handle) error {
 	if due := time.UnixMilli(h.Due); !time.Now().Before(due) {
 		return protocol.Errorf(protocol.IllegalOperation, "recall failed: the message was due at %s", due.UTC().Format(time.RFC3339Nano))
 	}
@@ -60,5 +62,21 @@ func (s *Service) cancel(h recall.Handle) error {
 	if len(records) == 0 && h.Due-s.state.advancedBy() <= time.Now().UnixMilli() {
 		return protocol.Errorf(protocol.IllegalOperation, "recall failed: the message is not pending, and a fast-forward may have delivered it")
 	}
+	if len(records) == 0 {
+		return s.checkUndelivered(ctx, h)
+	}
 	return s.log.Append(records...)
+}
+
+// checkUndelivered fails if DeliverNow has delivered the timer of a handle.
+func (s *Service) checkUndelivered(ctx context.Context, h recall.Handle) error {
+	stored, err := s.log.Storage.Store().QueryKey(ctx, store.KeyQuery{Topic: h.Topic, Key: h.UniqKey})
+	if err != nil || len(stored) == 0 {
+		return nil // an unreadable record must not fail a repeated recall
+	}
+	due, _ := message.PropertyBytes(message.View(stored[0]).Properties(), message.PropTimerOutMs)
+	if string(due) == strconv.FormatInt(h.Due, 10) {
+		return protocol.Errorf(protocol.IllegalOperation, "recall failed: the message was delivered before its time")
+	}
+	return nil
 }

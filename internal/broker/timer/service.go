@@ -171,10 +171,7 @@ func (w *worker) takeDue() (records []message.Record, next int64) {
 		var rec message.Record
 		v, err := w.log.Read(position)
 		if err == nil {
-			rec, err = w.log.Delivery(v, 0)
-		}
-		if err == nil && levelOf(v) > 0 {
-			removeDueTime(&rec)
+			rec, err = w.delivery(v)
 		}
 		if err == nil {
 			records, bytes = append(records, rec), bytes+len(v)
@@ -184,4 +181,13 @@ func (w *worker) takeDue() (records []message.Record, next int64) {
 		}
 	}
 	return records, now
+}
+
+// delivery returns the record that closes a timer and enters its queue.
+func (s *Service) delivery(v message.View) (message.Record, error) {
+	rec, err := s.log.Delivery(v, 0)
+	if err == nil && levelOf(v) > 0 {
+		removeDueTime(&rec)
+	}
+	return rec, err
 }

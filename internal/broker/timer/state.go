@@ -21,6 +21,7 @@ type State struct {
 	byDue  dueHeap
 	taken  []int32 // removed from byDue by take
 	byHash hashIndex
+	byKey  keyIndex
 
 	delivering     bool  // a round has taken timers and not yet appended them
 	limitFrom      int64 // see beginLimit; 0 = no limit is pending
@@ -58,6 +59,7 @@ func (s *State) Apply(v message.View) {
 		s.origins = append(s.origins, moved{v.Position(), origin})
 	}
 	s.byHash.extend(s.Table.Slots())
+	s.byKey.add(v)
 	heap.Push(&s.byDue, slot)
 	if s.byDue.slots[0] == slot {
 		node.Signal(s.wake)
@@ -85,6 +87,10 @@ func (s *State) Restore(snapshot []byte) (err error) {
 	defer s.Mu.Unlock()
 	s.origins, snapshot = cutOrigins(snapshot)
 	s.Table, err = logstate.ParseTable(snapshot)
+	s.byKey = keyIndex{}
+	if slots := s.Table.Slots(); len(slots) > 0 {
+		s.byKey.unreadTo = slots[len(slots)-1].Position
+	}
 	s.reindex()
 	return err
 }
@@ -111,6 +117,7 @@ func (s *State) reindex() {
 	s.taken = nil
 	s.byHash = hashIndex{}
 	s.byHash.extend(s.Table.Slots())
+	s.byKey.keepOpen(&s.Table)
 }
 
 // take returns the position of the earliest timer if it is due, and hides it until

@@ -65,7 +65,7 @@ func (a *Admin) eachScheduled(ctx context.Context, m master, topic string, f fun
 
 // eachPoppedRetry is eachScheduled for the retries of POP. They count for their own topic, and for their group's retry topic.
 func (a *Admin) eachPoppedRetry(ctx context.Context, m master, topic string, f func(Scheduled)) error {
-	err := a.eachJob(ctx, m, "", protocol.JobRetrying, math.MaxInt, func(r protocol.JobRecord) {
+	err := a.eachJob(ctx, m, protocol.ListJobsRequest{State: protocol.JobRetrying, Max: math.MaxInt}, func(r protocol.JobRecord) {
 		v, err := message.ParseView(r.Record)
 		sentToTopic := err == nil && string(v.Topic()) == topic
 		if topic == "" || sentToTopic || topic == message.RetryTopic(r.Group) {
