@@ -96,19 +96,6 @@ func (s *Store) Append(ctx context.Context, b *Batch, opt AppendOptions) (Append
 	return s.appender.appendBatch(ctx, b, s.cfg.SyncFlush && !opt.NoWait && !s.cfg.Throwaway, opt)
 }
 
-// remeasureTimeout is how long a message or a deletion waits in remeasure before it is refused.
-const remeasureTimeout = 500 * time.Millisecond
-
-// remeasure awaits the writes in flight, and then a measurement. One that overlaps a write would count
-// all appends of that period twice. A timeout is no error.
-func (a *appender) remeasure(ctx context.Context) error {
-	deadline := time.Now().Add(remeasureTimeout)
-	writes, cancel := context.WithTimeout(ctx, remeasureTimeout/2)
-	defer cancel()
-	_ = a.awaitLeaders(writes.Done()) // the measurement may help even if writes continue
-	return a.guard.awaitMeasurement(ctx, time.Until(deadline))
-}
-
 // appendBatch implements Append. With wait it returns only when the batch is synced.
 func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt AppendOptions) (Appended, error) {
 	if a.flusher.backpressure.on.Load() {
@@ -121,9 +108,14 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 	q := a.queues.Find(b.topic, int(b.queueID))
 
 	a.mu.Lock()
+	nextVerdict := a.guard.nextVerdict.Load() // before a refusal, so that none is missed
 	if err := a.refusalLocked(opt.purpose()); err != nil {
+		isOnlyFull := a.onlyFullLocked()
 		a.mu.Unlock()
 		if opt.purpose() >= ForReceipt && a.flusher.repairInReserve(ctx.Done()) {
+			return a.appendBatch(ctx, b, wait, opt)
+		}
+		if isOnlyFull && a.awaitCleaner(ctx, b, *nextVerdict) {
 			return a.appendBatch(ctx, b, wait, opt)
 		}
 		b.recycle()
@@ -144,8 +136,10 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 		// The ledger counts the cleaner's copies at once, but only a measurement sees the files that it has deleted.
 		isDeletion := opt.purpose() == ForCleaning && b.compacts == nil
 		mayFit := (opt.purpose() == ForMessage || isDeletion) && !b.remeasured && a.guard.ledger.mayGainRoom()
-		if mayFit && a.remeasure(ctx) == nil {
-			b.remeasured = true
+		if mayFit && a.remeasure(ctx, b) == nil {
+			return a.appendBatch(ctx, b, wait, opt)
+		}
+		if opt.purpose() == ForMessage && a.awaitCleaner(ctx, b, *nextVerdict) {
 			return a.appendBatch(ctx, b, wait, opt)
 		}
 		b.recycle()

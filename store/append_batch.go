@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
@@ -36,7 +37,8 @@ type Batch struct {
 	rolls    bool                                     // see appender.beginWrite
 	counter  *atomic.Int64                            // see Number
 
-	remeasured bool // its admission has waited for a measurement
+	remeasured bool      // its admission has waited for a measurement
+	waitsUntil time.Time // see spaceDeadline
 
 	// Set by Append, under appender.mu.
 	queue     *consumequeue.Queue
@@ -181,6 +183,7 @@ func (b *Batch) Reset() {
 	b.counter = nil
 	b.number = 0
 	b.remeasured = false
+	b.waitsUntil = time.Time{}
 	clear(b.light)
 	b.light = b.light[:0]
 	b.compacts = nil

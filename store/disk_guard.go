@@ -78,6 +78,8 @@ type diskGuard struct {
 	earlier             atomic.Int32 // see earlierCounted
 	// awaited is closed after the next measurement that begins; nil while no caller waits.
 	awaited atomic.Pointer[chan struct{}]
+	// nextVerdict is closed and replaced when a measurement has been concluded. Waiting for it requests none.
+	nextVerdict atomic.Pointer[chan struct{}]
 
 	next int64 // total written bytes at which to measure again; owned by the leader
 
@@ -194,6 +196,7 @@ func (g *diskGuard) indexedSince(probe *diskProbe) int64 {
 
 // measureFirst measures the free space during Open.
 func (g *diskGuard) measureFirst() {
+	g.nextVerdict.Store(new(make(chan struct{})))
 	g.min.Store(g.cfg.MinFreeBytes)
 	if g.cfg.keeps() && g.log.Written() >= g.log.First() {
 		g.earlier.Store(earlierUnknown)

@@ -173,6 +173,8 @@ func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool
 	}
 	plan.readsKeys = plan.least > 0 && s.compacted
 	plan.files = plan.stretch(s, reach)
+	staysFull := func(l limit) bool { return l.free+ld.gain < l.needed(ld) }
+	plan.makesRoom = plan.files > 0 && !slices.ContainsFunc(state.limits, staysFull)
 	lacksFiles := plan.files == 0 && plan.least > 0 && g.cfg.keeps()
 	last := s.files[len(s.files)-1]
 	if lacksFiles && last.Base <= g.log.Written() && s.stretchToGain(plan.least, reach) > 0 {
@@ -211,6 +213,7 @@ func (g *diskGuard) conclude(deleted bool) {
 		return
 	}
 	g.setFull(v.full)
+	close(*g.nextVerdict.Swap(new(make(chan struct{}))))
 	for _, done := range g.measuring {
 		close(done)
 	}

@@ -69,6 +69,7 @@ type cleaningPlan struct {
 	budget    int64 // of one step
 	rolls     int64 // the first position of the last file if only that is worth it, or 0
 	stalled   int64 // see stall.position
+	makesRoom bool  // the store will take messages once the files are cleaned
 	readsKeys bool  // appends wait, and compacted queues may have more garbage than is known
 }
 
