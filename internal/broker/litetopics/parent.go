@@ -19,7 +19,8 @@ func (s *Service) dropUnusedParentOffsets(ctx context.Context) error {
 		}
 		needed, err := s.needsParent(ctx, group, parent)
 		if err == nil && !needed {
-			err = s.leaveParent(ctx, group, parent)
+			drop := func() error { return s.dropOffsets(ctx, group, parent) }
+			err = s.leaveParent(ctx, group, parent, func() error { return s.Pop.AsMaster(ctx, drop) })
 		}
 		if err != nil {
 			return err
@@ -53,8 +54,8 @@ func (s *Service) SkipParent(ctx context.Context, group, parent string) error {
 	return s.dropOffsets(ctx, group, parent)
 }
 
-// leaveParent follows needsParent, and repeats it for the sends that it may have missed.
-func (s *Service) leaveParent(ctx context.Context, group, parent string) error {
+// leaveParent follows needsParent, and repeats it for the sends that it may have missed. It calls drop unless one of them needs the offsets.
+func (s *Service) leaveParent(ctx context.Context, group, parent string, drop func() error) error {
 	defer s.leavers.add(group, parent)()
 	if err := s.Replica.AwaitDispatched(ctx); err != nil {
 		return err
@@ -62,7 +63,7 @@ func (s *Service) leaveParent(ctx context.Context, group, parent string) error {
 	if needed, err := s.needsParent(ctx, group, parent); needed || err != nil {
 		return err
 	}
-	return s.Pop.AsMaster(ctx, func() error { return s.dropOffsets(ctx, group, parent) })
+	return drop()
 }
 
 // needsParent reports whether a group has an unfinished message that no lite topic would give it.

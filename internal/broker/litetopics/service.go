@@ -28,13 +28,14 @@ type Config struct {
 // Service serves the requests. It is also the replication.MasterService that expires lite topics.
 type Service struct {
 	Config
-	turn slowlock.Mutex // held for a whole change of subscriptions
+	turn slowlock.Mutex // held for a whole check or change of subscriptions
 	wake chan struct{}  // one slot: see Wake
 
 	refusedSend atomic.Bool // since the last yield
 
 	admissions admissions
 	leavers    leavers
+	starters   starters
 }
 
 // New registers the handlers with mux.
@@ -95,6 +96,7 @@ func (s *Service) Stop() { s.Lite.Remove(func(subscribers.Key, subscribers.Conn)
 
 // SessionClosed forgets the clients of a connection.
 func (s *Service) SessionClosed(id uint64) {
+	s.starters.remove(id)
 	s.Lite.Remove(func(_ subscribers.Key, c subscribers.Conn) bool { return c.Session == id })
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -40,17 +39,16 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 	if err := cmp.Or(checkSync(q), noParent, s.Meta.CheckGroupName(q.Group)); err != nil {
 		return nil, err
 	}
-	if q.CheckOnly {
-		c, _ := s.Meta.Groups.Get(q.Group)
-		if err := cmp.Or(s.Meta.AdmitGroup(q.Group), s.checkGroup(ctx, q, lite.GroupOf(c.Attributes))); err != nil {
-			return nil, err
-		}
-		return &protocol.SyncLiteResponse{Wildcard: q.Wildcard}, nil
-	}
 	if err := s.turn.LockContext(ctx); err != nil {
 		return nil, err
 	}
 	defer s.turn.Unlock()
+	if q.CheckOnly {
+		if err := s.checkStart(ctx, session, q); err != nil {
+			return nil, err
+		}
+		return &protocol.SyncLiteResponse{Wildcard: q.Wildcard}, nil
+	}
 	settings, err := s.bind(ctx, q)
 	if err != nil {
 		return nil, err
@@ -90,6 +88,21 @@ func checkSync(q *protocol.SyncLiteRequest) error {
 	return nil
 }
 
+// checkStart refuses a consumer that is about to join its group, and would not be served.
+func (s *Service) checkStart(ctx context.Context, session *node.Session, q *protocol.SyncLiteRequest) error {
+	if err := s.Meta.AdmitGroup(q.Group); err != nil {
+		return err
+	}
+	c, _ := s.Meta.Groups.Get(q.Group)
+	settings := lite.GroupOf(c.Attributes)
+	if settings.Parent == "" {
+		if err := s.checkMembers(session.ID, q); err != nil {
+			return err
+		}
+	}
+	return s.checkGroup(ctx, q, settings)
+}
+
 // bind returns the settings of a request's group, which gets the parent if it has none.
 func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.Group, error) {
 	c, err := s.Meta.UseGroup(q.Group)
@@ -106,6 +119,12 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 			return lite.Group{}, err
 		}
 		defer done()
+		takesOver := s.Meta.HasOffsets(q.Group, q.Topic)
+		if takesOver {
+			if err := s.carryProgress(q.Group, q.Topic); err != nil {
+				return lite.Group{}, err
+			}
+		}
 		settings.Parent, settings.Wildcard = q.Topic, settings.Wildcard || q.Wildcard
 		c.Attributes = settings.Changes(c.Attributes)
 		c.RequestModes = nil
@@ -114,6 +133,12 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 			return lite.Group{}, err
 		}
 		s.Replica.ReplicateCommit(ctx, true)
+		if takesOver {
+			drop := func() error { return s.dropOffsets(ctx, q.Group, q.Topic) }
+			if err := s.leaveParent(ctx, q.Group, q.Topic, drop); err != nil {
+				return lite.Group{}, err
+			}
+		}
 	}
 	return s.Meta.Groups.Lite(q.Group), nil
 }
@@ -121,10 +146,10 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 // checkGroup refuses a request that a group with the given settings cannot serve.
 func (s *Service) checkGroup(ctx context.Context, q *protocol.SyncLiteRequest, settings lite.Group) error {
 	switch {
-	case settings.Parent == "" && s.readsQueues(q.Group): // a binding would shut out its gRPC consumers
-		return protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics, or a reset has given it offsets in one: "+
-			"use another group, or first bind it to topic %s (GroupUpdate.Lite, attribute %s)%s", q.Group, q.Topic, lite.AttrParent, wildcardAdvice(q))
 	case settings.Parent == "":
+		if err := s.checkTakeover(ctx, q); err != nil {
+			return err
+		}
 		if err := s.checkBinding(ctx, q.Group, q.Topic); err != nil {
 			return err
 		}
@@ -132,24 +157,9 @@ func (s *Service) checkGroup(ctx context.Context, q *protocol.SyncLiteRequest, s
 		return errOtherParent(q.Group, settings.Parent, q.Topic)
 	case q.Wildcard && !settings.Wildcard:
 		return protocol.Errorf(protocol.InvalidParameter, "the clients of group %s subscribe to single lite topics: "+
-			"use another group, or set %s", q.Group, wildcardSetting)
+			"use another group, or set LiteGroup.Wildcard (attribute lite.sub.wildcard)", q.Group)
 	}
 	return s.checkRoom(ctx, q.Group, q.Topic)
-}
-
-const wildcardSetting = "LiteGroup.Wildcard (attribute lite.sub.wildcard)"
-
-func wildcardAdvice(q *protocol.SyncLiteRequest) string {
-	if !q.Wildcard {
-		return ""
-	}
-	return " and set " + wildcardSetting
-}
-
-func (s *Service) readsQueues(group string) bool {
-	return slices.ContainsFunc(s.Meta.Offsets.TopicsOf(group), func(topic string) bool {
-		return !message.IsRetryTopic(topic) && s.Meta.HasOffsets(group, topic)
-	})
 }
 
 func errOtherParent(group, bound, wanted string) error {

@@ -78,10 +78,10 @@ func (s *Service) beginBinding(ctx context.Context, group, parent string) (done 
 }
 
 // keepLiteBacklog pauses removals for the binding of a group that reads the parent's own queues. Its lite topics may expire until
-// then, so a running removal could overtake checkBinding. Unless it fails, the caller calls resume after the binding.
+// then, so a running removal could overtake checkBinding or carryProgress. Unless it fails, the caller calls resume after the binding.
 func (s *Service) keepLiteBacklog(ctx context.Context, group, parent string) (resume func(), _ error) {
 	readsParent := parent != "" && !s.IsBound(group, parent) && s.Meta.HasOffsets(group, parent)
-	if !readsParent || !s.Meta.KeepsUnconsumed() {
+	if !readsParent {
 		return func() {}, nil
 	}
 	resume, err := s.Storage.PauseRemovals(ctx)

@@ -1,8 +1,10 @@
 package retain
 
 import (
+	"iter"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -38,6 +40,20 @@ func (p *Policy) ReportBinding(group, parent string) {
 	}
 	if lost > 0 {
 		p.Missed(group, parent, lost)
+	}
+}
+
+// FinishedInParent yields the lite topics whose next messages a group has finished in the parent's own queues,
+// each with the offset of its first unfinished one.
+func (p *Policy) FinishedInParent(group, parent string) iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		inParent := p.progressInParent(group, parent)
+		for queue := range p.Meta.LiteQueues(parent) {
+			own := reader{group: group}.at(p.Queue(progress.Scope{Group: group}, queue, 0))
+			if next := inParent.narrow(own).next; next > own.next && !yield(queue, next) {
+				return
+			}
+		}
 	}
 }
 

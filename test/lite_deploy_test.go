@@ -1,0 +1,193 @@
+package pocketmq_test
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+// deployRig runs the versions of a pool, group G, that turns LiteTopics on.
+type deployRig struct {
+	t *testing.T
+	c *pocketmq.Cluster
+
+	mu       sync.Mutex // guards finished
+	finished []string
+}
+
+func newDeployRig(t *testing.T, durable bool) *deployRig {
+	return &deployRig{t: t, c: run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: durable, Topics: map[string]int{"T": 2, "U": 1}})}
+}
+
+// config has a handler that fails "retry" once, and gives "dead" up once.
+func (r *deployRig) config() pocketmq.ConsumerConfig {
+	return pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"),
+		Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			switch body := string(m.Body); {
+			case body == "retry" && m.ReconsumeTimes == 0:
+				return pocketmq.RetryIn(errTrial, time.Hour)
+			case body == "dead" && m.ReconsumeTimes == 0:
+				return pocketmq.DeadLetter(errTrial)
+			}
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.finished = append(r.finished, string(m.Body))
+			return nil
+		})}
+}
+
+func (r *deployRig) startPool(pops bool) *pocketmq.Consumer {
+	cfg := r.config()
+	cfg.Pop = pops
+	return consumer(r.t, r.c, cfg)
+}
+
+func (r *deployRig) stop(pool *pocketmq.Consumer) {
+	time.Sleep(time.Minute)
+	require.NoError(r.t, pool.Shutdown(r.t.Context()))
+}
+
+func (r *deployRig) startLite() error {
+	cfg := r.config()
+	cfg.LiteTopics = true
+	return second(r.c.StartConsumer(r.t.Context(), cfg))
+}
+
+func (r *deployRig) assertFinishedOnce(want ...string) {
+	r.t.Helper()
+	mqtest.WaitConsumed(r.t, r.c, "G")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	assert.ElementsMatch(r.t, want, slices.Clone(r.finished))
+}
+
+func TestAPoolTurnsLiteTopicsOnWithoutLossOrRepeats(t *testing.T) {
+	type mode struct{ durable, pops bool }
+	modes := map[string]mode{"durable pops": {true, true}, "durable pulls": {true, false}, "pops": {false, true}, "pulls": {}}
+	eachInBubble(t, modes, func(t *testing.T, m mode) {
+		r := newDeployRig(t, m.durable)
+		pool := r.startPool(m.pops)
+		mqtest.Publish(t, r.c, text("T", "unnamed"), text("T", "dead"), liteMessage("a", 1), liteMessage("b", 2))
+		r.stop(pool)
+		scheduled := liteMessage("b", 4)
+		scheduled.Delay = 10 * time.Second
+		mqtest.Publish(t, r.c, liteMessage("a", 3), scheduled)
+
+		var members sync.WaitGroup
+		for range 4 {
+			members.Go(func() { assert.NoError(t, r.startLite()) })
+		}
+		members.Wait()
+		time.Sleep(time.Second)
+		if m.durable {
+			p := producer(t, r.c, pocketmq.ProducerConfig{})
+			assert.ErrorContains(t, second(p.Send(t.Context(), text("T", "for no consumer"))), "set Message.LiteTopic")
+		}
+		require.NoError(t, second(r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)))
+		mqtest.Publish(t, r.c, liteMessage("a", 5))
+		time.Sleep(time.Minute)
+		r.assertFinishedOnce("unnamed", "dead", "1", "2", "3", "4", "5")
+	})
+}
+
+func TestAPoolWithABacklogIsToldHowToTurnLiteTopicsOn(t *testing.T) {
+	type backlog struct {
+		pops, whileStopped bool
+		m                  pocketmq.Message
+		want               string
+	}
+	cases := map[string]backlog{
+		"waiting":      {true, true, *text("T", "waits"), "waiting without a lite topic: 1"},
+		"scheduled":    {true, false, pocketmq.Message{Topic: "T", Body: []byte("later"), Delay: time.Hour}, "scheduled or in a transaction, without a lite topic: 1"},
+		"popped retry": {true, false, pocketmq.Message{Topic: "T", Body: []byte("retry"), LiteTopic: "a"}, "running or retrying: 1"},
+		"pulled retry": {false, false, *text("T", "retry"), "running or retrying: 1"},
+	}
+	for mode, durable := range map[string]bool{"durable": true, "default": false} {
+		t.Run(mode, func(t *testing.T) {
+			eachInBubble(t, cases, func(t *testing.T, b backlog) {
+				r := newDeployRig(t, durable)
+				pool := r.startPool(b.pops)
+				mqtest.Publish(t, r.c, text("T", "first"))
+				if b.whileStopped {
+					r.stop(pool)
+					mqtest.Publish(t, r.c, &b.m)
+				} else {
+					mqtest.Publish(t, r.c, &b.m)
+					r.stop(pool)
+				}
+				err := r.startLite()
+				require.ErrorContains(t, err, "("+b.want+")")
+				assert.NotContains(t, err.Error(), "another group")
+
+				pool = r.startPool(b.pops)
+				time.Sleep(time.Hour)
+				r.stop(pool)
+				require.NoError(t, r.startLite())
+				time.Sleep(time.Minute)
+				r.assertFinishedOnce("first", string(b.m.Body))
+			})
+		})
+	}
+}
+
+func TestAPoolTurnsLiteTopicsOnOnlyAfterItsOtherMembersHaveStopped(t *testing.T) {
+	eachInBubble(t, map[string]bool{"pops": true, "pulls": false}, func(t *testing.T, pops bool) {
+		r := newDeployRig(t, true)
+		pool := r.startPool(pops)
+		mqtest.Publish(t, r.c, text("T", "first"))
+		time.Sleep(time.Minute)
+		require.ErrorContains(t, r.startLite(), "members that run without LiteTopics")
+		r.stop(pool)
+		assert.NoError(t, r.startLite())
+	})
+}
+
+func TestAPoolGivesUpItsOtherTopicsBeforeItTurnsLiteTopicsOn(t *testing.T) {
+	eachInBubble(t, map[string]bool{"durable": true, "default": false}, func(t *testing.T, durable bool) {
+		r := newDeployRig(t, durable)
+		cfg := r.config()
+		cfg.Subscriptions = all("T", "U")
+		r.stop(consumer(t, r.c, cfg))
+		require.ErrorContains(t, r.startLite(), "also reads topic U")
+		require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), "G", "U"))
+		require.NoError(t, r.startLite())
+		mqtest.Publish(t, r.c, liteMessage("a", 1))
+		r.assertFinishedOnce("1")
+	})
+}
+
+func TestAPowerFailureWhileAPoolTurnsLiteTopicsOnLosesNothing(t *testing.T) {
+	const syncTime = 10 * time.Millisecond
+	instants := make(map[string]time.Duration)
+	for d := syncTime / 2; d < 12*syncTime; d += syncTime {
+		instants[d.String()] = d
+	}
+	eachInBubble(t, instants, func(t *testing.T, after time.Duration) {
+		r := newDeployRig(t, true)
+		pool := r.startPool(true)
+		mqtest.Publish(t, r.c, text("T", "unnamed"), liteMessage("a", 1))
+		r.stop(pool)
+		mqtest.Publish(t, r.c, liteMessage("a", 2))
+
+		require.NoError(t, r.c.SlowDisk("broker-a", 0, syncTime))
+		var deploy sync.WaitGroup
+		deploy.Go(func() { assert.NoError(t, r.startLite()) })
+		time.Sleep(after)
+		require.NoError(t, r.c.PowerOff("broker-a", 0))
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		deploy.Wait()
+		time.Sleep(5 * time.Minute)
+		mqtest.WaitConsumed(t, r.c, "G")
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		assert.Equal(t, []string{"2"}, slices.Compact(r.finished[2:]))
+	})
+}
