@@ -38,7 +38,8 @@ type Message struct {
 
 	// Priority makes consumers that pop get the message before those with a lower one. The topic needs
 	// the type pocketmq.MessageTypePriority. With n queues it has the priorities 0 to n-1, and a higher
-	// one counts as n-1. It selects the queue, so leave ShardingKey and LiteTopic empty.
+	// one counts as n-1. It selects the queue, so leave ShardingKey and LiteTopic empty: a
+	// message with one of them gets the lowest priority.
 	//
 	// RocketMQ's routes do not show a topic's type. There, messages with 0 go to all queues in turn,
 	// so count from 1.

@@ -304,6 +304,7 @@ func (r *Registrar) announceReturn(ctx context.Context, l *link) error {
 }
 
 // markPriorities makes the routes show producers the order of each priority topic's queues.
+// The keys of a compacted topic must not change queues.
 func (r *Registrar) markPriorities(configs []protocol.TopicConfig) {
 	if r.env.Policy.HidePriorities {
 		return
@@ -313,7 +314,7 @@ func (r *Registrar) markPriorities(configs []protocol.TopicConfig) {
 		flags |= protocol.SysFlagReversePriorities
 	}
 	for i := range configs {
-		if topics.HasPriorities(configs[i].Attributes) {
+		if topics.HasPriorities(configs[i].Attributes) && !topics.IsCompacted(configs[i].Attributes) {
 			configs[i].SysFlag |= flags
 		}
 	}

@@ -114,7 +114,7 @@ func (pl *pipeline) place(s *asyncSend, route *client.Route, now time.Time) *lan
 	switch {
 	case route == nil:
 	case id.keyed:
-		id.queue = queueOfKey(s.stream.key, route.Publish)
+		id.queue = withLowestPriority(route, route.Publish, queueOfKey(s.stream.key, route.Publish))
 	default:
 		id.queue = pl.assign(s, route, now)
 	}

@@ -41,6 +41,25 @@ func priorityQueues(route *client.Route, priority int) []message.Queue {
 	return queues
 }
 
+// withLowestPriority returns the queue of a key whose hash has selected q among queues. In a priority topic
+// that is the lowest priority at q's broker group, so a key has the same broker group in every type of topic.
+func withLowestPriority(route *client.Route, queues []message.Queue, q message.Queue) message.Queue {
+	data := queueDataOf(route, q.BrokerName)
+	if !hasPriorities(data) {
+		return q
+	}
+	inOrder := slices.All(queues)
+	if data.SysFlag&protocol.SysFlagReversePriorities != 0 {
+		inOrder = slices.Backward(queues)
+	}
+	for _, lowest := range inOrder {
+		if lowest.BrokerName == q.BrokerName {
+			return lowest
+		}
+	}
+	return q
+}
+
 func hasPriorities(data protocol.QueueData) bool { return data.SysFlag&protocol.SysFlagPriorities != 0 }
 
 // queueDataOf returns the zero value if the route is nil or lacks the broker group.

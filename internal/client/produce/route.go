@@ -50,7 +50,7 @@ func (p *Producer) publishRoute(ctx context.Context, out *outgoing) ([]message.Q
 			return nil, protocol.Tagged(fmt.Sprintf("topic %q has no writable queue with a master: %s: %v",
 				topic, unwritable(route), protocol.ErrNoRoute), is...)
 		}
-		if out.target.fixed() || out.relayed {
+		if out.target.fixed() {
 			return route.Publish, nil
 		}
 		return priorityQueues(route, out.target.priority), nil
@@ -125,12 +125,15 @@ func (p *Producer) choose(out *outgoing, queues []message.Queue, failed string) 
 		if !slices.Contains(queues, q) {
 			return message.Queue{}, fmt.Errorf("%w: the QueueSelector chose %v, which is not a writable queue of the topic", protocol.ErrIllegalMessage, q)
 		}
+		if c.key != "" { // the selector is a proxy's hash
+			q = withLowestPriority(p.client.Cached(q.Topic), queues, q)
+		}
 		return q, nil
 	case c.key != "":
 		if c.Movable {
 			queues = p.avoidUnwritable(out.req.Topic, c.key, queues)
 		}
-		return queueOfKey(c.key, queues), nil
+		return withLowestPriority(p.client.Cached(out.req.Topic), queues, queueOfKey(c.key, queues)), nil
 	case out.shareable && failed == "" && !p.cfg.RotateEach:
 		return p.stickyQueue(out.req.Topic, queues, len(out.req.Body)+len(out.req.Properties), out.req.BornTime), nil
 	}
