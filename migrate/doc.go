@@ -175,6 +175,11 @@
 //   - slot, slots, compacted: the queue's number, and the topic's queue count and kind. If the
 //     target's count differs, the sharding key selects the queue, or else slot or queue modulo the
 //     count.
+//   - messageType, priorities: the topic's type, and the number of its priorities. A new topic gets
+//     them from its first line. A line with only a priority creates a priority topic with at least 4.
+//   - priority: in a priority topic it selects the queue, and the default is the lowest. A line with a
+//     sharding key or lite topic has none. One with a queue, and without priority and messageType, keeps
+//     that queue with a warning, because earlier releases export the priority only as the queue.
 //   - broker, queue, offset, stored, offsetId, bornHost: where the message was read.
 //
 // The input is UTF-8, with or without a byte order mark, CRLF and empty lines. A line has at most

@@ -33,6 +33,8 @@ func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Op
 	buffered := bufio.NewWriterSize(w, 64<<10)
 	e := &exporter{Options: opts, reporter: newReporter(opts), source: source, lines: json.NewEncoder(buffered), fired: make(map[timerID]bool)}
 	e.lightWritten = make(lightBits)
+	e.orders = make(map[string]queueOrder)
+	e.types = make(map[queue]string)
 	e.lines.SetEscapeHTML(false)
 	err = e.run(ctx)
 	err = cmp.Or(err, buffered.Flush()) // after an error the output still ends with a whole line
@@ -48,7 +50,9 @@ type exporter struct {
 	source  *cluster
 	lines   *json.Encoder
 	began   time.Time
-	readers map[string][]*reader // by topic
+	readers map[string][]*reader  // by topic
+	orders  map[string]queueOrder // by topic
+	types   map[queue]string      // see queue.messageType
 	// fired holds the scheduled messages that were written, and the latest deliveries.
 	fired map[timerID]bool
 
@@ -74,8 +78,14 @@ func (e *exporter) run(ctx context.Context) error {
 		if err := e.source.checkPresent(ctx, topic); err != nil {
 			return err
 		}
+		order, err := e.source.queueOrder(ctx, topic)
+		if err != nil {
+			return err
+		}
+		e.orders[topic] = order
 		e.count(topic, Count{}, Count{})
 		for _, q := range e.source.queues(topic) {
+			e.types[q] = q.messageType()
 			r, err := q.reader(ctx, 0)
 			if err != nil {
 				return err
@@ -146,6 +156,10 @@ func (e *exporter) write(rec record, readers []*reader, slot int, due time.Time)
 	l.Broker, l.Queue = q.name, &q.id
 	l.Slot, l.Slots = slot, len(readers)
 	l.Compacted = q.compacted()
+	l.MessageType, l.Priorities = e.types[q], q.priorities()
+	if l.Priorities > 0 && !l.isKeyed() {
+		l.Priority = new(e.orders[q.topic].priorityOf(q))
+	}
 	l.DeliverAt.Time = due.UTC()
 	if due.IsZero() {
 		l.Offset = &rec.offset

@@ -57,7 +57,8 @@ func Import(ctx context.Context, to pocketmq.AdminConfig, r io.Reader, opts Impo
 	im := &importer{
 		ImportOptions: opts, reporter: rep, target: target, writer: newWriter(rep, opts.DryRun), dedup: newDedupIndex(target),
 		topics: make(map[string][]queue), selected: setOf(opts.Topics), unused: setOf(opts.Topics),
-		keys: message.NewUniqKeys(netip.IPv4Unspecified(), uint16(rand.Uint32()), rand.Uint32()),
+		orders: make(map[string]queueOrder),
+		keys:   message.NewUniqKeys(netip.IPv4Unspecified(), uint16(rand.Uint32()), rand.Uint32()),
 	}
 	if err := im.run(ctx, r); err != nil {
 		return nil, withCause(ctx, err)
@@ -73,9 +74,10 @@ type importer struct {
 	dedup    *dedupIndex
 	keys     *message.UniqKeys
 	topics   map[string][]queue
-	selected map[string]bool // Options.Topics
-	unused   map[string]bool // those that no line has had
-	turn     int             // of the lines that name no queue
+	orders   map[string]queueOrder // by topic
+	selected map[string]bool       // Options.Topics
+	unused   map[string]bool       // those that no line has had
+	turn     int                   // of the lines that name no queue
 
 	edited, firstEdited int // the skipped lines that differ from the stored message, and the first one's number
 }
@@ -177,7 +179,7 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 	if err != nil {
 		return err
 	}
-	to := im.choose(l, queues)
+	to := im.byPriority(l, im.choose(l, queues))
 	isNew := im.NewIDs || l.ID == ""
 	born := l.Born
 	if im.NewIDs || born.IsZero() {
@@ -233,11 +235,7 @@ func (im *importer) queues(ctx context.Context, l *line) ([]queue, error) {
 	}
 	existing := im.target.queues(l.Topic)
 	if len(existing) == 0 {
-		like := protocol.TopicConfig{Name: l.Topic}
-		if l.Compacted {
-			like.Attributes = protocol.AttributesOf(map[string]string{attrCleanup: "COMPACTION"})
-		}
-		queues := spread(cmp.Or(l.Slots, defaultQueues), len(im.target.brokers), nil)
+		like, queues := l.topicConfig(len(im.target.brokers))
 		if err := im.target.ensureTopic(ctx, im.reporter, im.target.withAnyType(like), queues, im.DryRun); err != nil {
 			return nil, err
 		}
@@ -249,11 +247,38 @@ func (im *importer) queues(ctx context.Context, l *line) ([]queue, error) {
 			}
 		}
 	}
+	order, err := im.target.queueOrder(ctx, l.Topic)
+	if err != nil {
+		return nil, err
+	}
+	im.orders[l.Topic] = order
 	im.topics[l.Topic] = im.target.queues(l.Topic)
 	return im.topics[l.Topic], nil
 }
 
-// choose returns the queue of a line. A line with an ID gets the same one each time.
+// topicConfig returns the settings of a new topic like that of the line, and its queues at each of some brokers.
+func (l *line) topicConfig(brokers int) (like protocol.TopicConfig, queues []int) {
+	attributes := make(map[string]string)
+	if l.Compacted {
+		attributes[attrCleanup] = "COMPACTION"
+	}
+	if l.MessageType != "" {
+		attributes[attrType] = l.MessageType
+	} else if l.Priority != nil || l.Priorities > 0 {
+		attributes[attrType] = typePriority
+	}
+	like = protocol.TopicConfig{Name: l.Topic, Attributes: protocol.AttributesOf(attributes)}
+	if attributes[attrType] != typePriority || l.Compacted {
+		return like, spread(cmp.Or(l.Slots, defaultQueues), brokers, nil)
+	}
+	priorities := cmp.Or(l.Priorities, defaultQueues)
+	if l.Priority != nil {
+		priorities = max(priorities, *l.Priority+1)
+	}
+	return like, slices.Repeat([]int{priorities}, brokers)
+}
+
+// choose returns the queue of a line, whatever its priority. A line with an ID gets the same one each time.
 func (im *importer) choose(l *line, queues []queue) queue {
 	byHash := func(key string) queue { // as a producer does
 		h := fnv.New32a()

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -34,6 +35,10 @@ type line struct {
 	Slot      int    `json:"slot"`
 	Slots     int    `json:"slots"`
 	Compacted bool   `json:"compacted,omitempty"`
+
+	MessageType string `json:"messageType,omitempty"` // of the topic
+	Priorities  int    `json:"priorities,omitempty"`  // how many the topic has
+	Priority    *int   `json:"priority,omitempty"`
 
 	ID          string      `json:"id"`
 	Tag         string      `json:"tag,omitempty"`
@@ -194,6 +199,11 @@ func (l *line) check() error {
 		return errors.New("queue and reconsumeTimes must not be negative")
 	case strings.ContainsAny(l.ID+l.LastError, "\x01\x02"):
 		return errors.New("id and lastError must not contain the bytes 1 and 2")
+	case l.MessageType != "" && !topics.IsMessageType(l.MessageType):
+		return fmt.Errorf("messageType is %q, must be NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, LITE, MIXED or UNSPECIFIED", truncate.Name(l.MessageType))
+	}
+	if err := l.checkPriority(); err != nil {
+		return err
 	}
 	for name, value := range l.Reserved {
 		switch name {

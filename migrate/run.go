@@ -256,6 +256,9 @@ func (m *migration) create(ctx context.Context) error {
 				m.warn("topic %s: queue numbers have changed since an earlier run, so a sharding key may select another queue than its backlog is in", topic)
 			}
 		}
+		if err := m.warnOfPriorities(ctx, topic); err != nil {
+			return err
+		}
 	}
 	m.reportLostOffsets()
 	return m.writeGroups(ctx)

@@ -25,7 +25,8 @@ const (
 	attrMaxAge    = "max.age.ms"
 	attrType      = "message.type"
 
-	typeMixed = "MIXED"
+	typeMixed       = "MIXED"
+	typeUnspecified = "UNSPECIFIED"
 )
 
 func isCompacted(c protocol.TopicConfig) bool {
@@ -37,7 +38,7 @@ func isCompacted(c protocol.TopicConfig) bool {
 func (cl *cluster) withAnyType(c protocol.TopicConfig) protocol.TopicConfig {
 	attributes := make(map[string]string)
 	maps.Copy(attributes, c.Attributes.Map())
-	untyped := attributes[attrType] == "" || attributes[attrType] == "UNSPECIFIED"
+	untyped := attributes[attrType] == "" || attributes[attrType] == typeUnspecified
 	if cl.brokers[0].apache && cl.brokers[0].isVersion5() && !message.HoldsCopies(c.Name) && untyped {
 		attributes[attrType] = typeMixed
 		c.Attributes = protocol.AttributesOf(attributes)
