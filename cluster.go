@@ -128,6 +128,8 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 	options := startopt.Of(ctx)
 	c.network = networkOf(cfg.Transport)
 	c.warnings.Copy = options.Warnings
+	_, inMemory := cfg.Transport.(*MemoryNetwork)
+	c.warnings.Embedded.Store(inMemory)
 	c.life.Name = "cluster " + cfg.Name
 	c.wire.inCluster = true
 	c.wire.strict = cfg.Strict

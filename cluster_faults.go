@@ -52,7 +52,10 @@ func (c *Cluster) CheckFaults() error {
 
 // Warnings describes what clients have done that would fail at a default Apache RocketMQ, and the
 // mistakes of a test that Reset and Inject describe. It has each mistake once per consumer group or
-// topic, up to 1,000. The log has them too. Reset clears them. It also works after Close.
+// topic, up to 1,000. Reset clears them. It also works after Close.
+//
+// The log has them too. In memory and without a Service, it has those about the features of
+// BrokerConfig.EnabledKeys at level Info.
 func (c *Cluster) Warnings() []string {
 	c.warnOfUnknownNames()
 	return c.warnings.Texts()

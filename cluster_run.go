@@ -13,6 +13,7 @@ func (c *Cluster) beginRun() *lastrun.Run {
 
 // expose records that clients in other processes may reach the cluster from now on.
 func (c *Cluster) expose() {
+	c.warnings.Embedded.Store(false)
 	if c.network != nil {
 		c.network.runs.Expose()
 	}

@@ -74,6 +74,41 @@ func runSnippets(t *testing.T, files map[string]string, build string, args ...st
 	return string(out)
 }
 
+// warningsScope declares startCluster, which prints the warnings that the manual's clusters would log.
+const warningsScope = `
+import (
+	"context"
+	"log/slog"
+	"os"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+func startCluster(ctx context.Context, cfg pocketmq.ClusterConfig) (*pocketmq.Cluster, error) {
+	if cfg.Transport == nil {
+		cfg.Logger = slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	}
+	return pocketmq.StartCluster(ctx, cfg)
+}
+`
+
+// printingWarnings returns the files of a package with source in one of them. Its clusters without a socket print their warnings.
+func printingWarnings(pkg, file, source string) map[string]string {
+	return map[string]string{
+		file:          strings.ReplaceAll(source, "pocketmq.StartCluster(", "startCluster("),
+		"warnings.go": "package " + pkg + warningsScope,
+	}
+}
+
+// ownErrorWarning matches the warning about an error that a program's own handler returns.
+var ownErrorWarning = regexp.MustCompile(`(?m)^.* level=WARN msg="(handler failed|popped messages failed).*\n`)
+
+// runProgram returns the output of a program of the manual, with its warnings other than ownErrorWarning.
+func runProgram(t *testing.T, source string) string {
+	t.Helper()
+	return ownErrorWarning.ReplaceAllString(runSnippets(t, printingWarnings("main", "main.go", source), "build"), "")
+}
+
 // testSnippets runs the tests in files. Vet is off because it needs a real directory.
 func testSnippets(t *testing.T, files map[string]string) string {
 	t.Helper()
@@ -121,7 +156,7 @@ func TestDocsIndexLinksToEveryPage(t *testing.T) {
 func TestDocsProgramOfLiteTopicsPrintsItsOutput(t *testing.T) {
 	t.Parallel()
 	page := markdownPages(t)["docs/lite-topics.md"]
-	assert.Contains(t, page, "```text\n"+runSnippets(t, map[string]string{"main.go": goBlocks(page)[0]}, "build")+"```")
+	assert.Contains(t, page, "```text\n"+runProgram(t, goBlocks(page)[0])+"```")
 }
 
 func TestDocsTutorialPrintsItsOutput(t *testing.T) {
@@ -129,7 +164,7 @@ func TestDocsTutorialPrintsItsOutput(t *testing.T) {
 	pages := markdownPages(t)
 	page, translation := pages["docs/tutorial.md"], pages["docs/tutorial.zh-CN.md"]
 	assert.Equal(t, fencedBlock.FindAllString(page, -1), fencedBlock.FindAllString(translation, -1))
-	out := runSnippets(t, map[string]string{"main.go": strings.Join(goBlocks(page), "\n")}, "build")
+	out := runProgram(t, strings.Join(goBlocks(page), "\n"))
 	assert.Contains(t, page, "```text\n"+out+"```")
 }
 
@@ -144,7 +179,7 @@ func TestREADMEProgramRuns(t *testing.T) {
 	assert.Equal(t, code(pages["README.md"]), code(pages["README.zh-CN.md"]), "the translation differs only in its comments")
 	blocks := goBlocks(pages["README.md"])
 	require.Len(t, blocks, 1)
-	assert.Equal(t, "hello\n", runSnippets(t, map[string]string{"main.go": blocks[0]}, "build"))
+	assert.Equal(t, "hello\n", runProgram(t, blocks[0]))
 }
 
 // headingAnchors returns the anchors that GitHub gives the headings of a page.
@@ -228,7 +263,8 @@ func runFragment(t *testing.T, fragment func(own func(*pocketmq.Cluster), check 
 		defer cancel()
 		cluster, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, ACL: &acl.Config{TrustedAddrs: []string{"*"}},
-			Topics: map[string]int{"orders": 4, "jobs": 4, "chat": 4}, Subscriptions: map[string][]string{"billing": {"orders"}, "workers": {"jobs"}},
+			Topics: map[string]int{"orders": 4, "jobs": 4, "chat": 4, "readings": 1},
+			Subscriptions: map[string][]string{"billing": {"orders"}, "workers": {"jobs"}},
 		})
 		require.NoError(t, err)
 		defer cluster.Close()
@@ -298,6 +334,11 @@ func TestDocsSnippetsRun(t *testing.T) {
 	}
 	tests := strings.Count(source, "\nfunc Test")
 	require.Positive(t, tests)
-	out := testSnippets(t, map[string]string{"snippets_test.go": source})
+	out := testSnippets(t, printingWarnings("snippets", "snippets_test.go", source))
 	assert.Equal(t, tests, strings.Count(out, "\n--- PASS: "), out)
+	for _, ofTest := range strings.Split(out, "=== RUN") {
+		if causesFaults := strings.Contains(ofTest, "Test_docs_faults_md"); !causesFaults {
+			assert.NotRegexp(t, "level=(WARN|ERROR)", ofTest)
+		}
+	}
 }

@@ -13,6 +13,11 @@ func (m Mistake) skipsMessages() bool {
 	return m == DifferentSubscriptions() || m == TagHashes() || m == UnreadQueue(false) || m == NoLiteTopic()
 }
 
+// isAboutFeature reports whether a log message is that of a feature that one of Keys enables.
+func isAboutFeature(text string) bool {
+	return text == SQLFilter().Text || text == Recall().Text || text == LightQueue().Text || text == MixedType().Text
+}
+
 // The mistakes that a broker notices.
 
 func DifferentSubscriptions() Mistake {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"unicode"
 )
 
@@ -15,6 +16,9 @@ import (
 type Recorder struct {
 	// Copy, if set before the first use, gets each warning too. Clear does not affect it.
 	Copy *Recorder
+	// Embedded means that no other program can connect. The log then gets the use of a feature that
+	// a default RocketMQ lacks at level Info, because the program may never run there.
+	Embedded atomic.Bool
 
 	mu    sync.Mutex // guards the fields below; a leaf
 	seen  []warning
@@ -81,6 +85,9 @@ func (h recording) Enabled(ctx context.Context, level slog.Level) bool {
 func (h recording) Handle(ctx context.Context, rec slog.Record) error {
 	for to := h.to; to != nil && rec.Level == slog.LevelWarn; to = to.Copy {
 		to.record(rec)
+	}
+	if rec.Level == slog.LevelWarn && h.to.Embedded.Load() && isAboutFeature(rec.Message) {
+		rec.Level = slog.LevelInfo
 	}
 	if !h.next.Enabled(ctx, rec.Level) {
 		return nil
