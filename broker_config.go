@@ -20,8 +20,15 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// BrokerConfig configures a Broker. NewBroker copies it. Defaults are in brackets,
-// RocketMQ's property names in parentheses.
+// BrokerConfig configures a Broker. Most programs need only ClusterConfig, which sets Dir, Durable,
+// MaxBytes and Topics for its brokers. In BrokerGroup.Config, these fields are the most common:
+//
+//	Retention              time.Duration // how long messages are stored
+//	MaxDelay               time.Duration // the longest Message.Delay
+//	MaxMessageSize         int           // bytes of a message
+//	DisableAutoCreateTopic bool          // a send to an unknown topic fails
+//
+// NewBroker copies it. Defaults are in brackets, RocketMQ's property names in parentheses.
 type BrokerConfig struct {
 	Cluster string // ["DefaultCluster"]
 	Name    string // of the broker group; required

@@ -14,8 +14,19 @@ import (
 	"github.com/pocketmq/pocketmq/internal/disk/datadir"
 )
 
-// ClusterConfig configures a Cluster. The zero value is one name server and one
-// broker, connected in memory, with a temporary directory. StartCluster copies it.
+// ClusterConfig configures a Cluster. Most programs set only these fields:
+//
+//	Dir      string         // the data directory; without one, Close deletes all data
+//	Durable  bool           // lose no acknowledged message
+//	MaxBytes int64          // limit the disk use
+//	Topics   map[string]int // each with its number of queues
+//	Logger   *slog.Logger   // without one, warnings are not logged
+//
+// Groups are broker groups, not consumer groups. To change a setting of the one broker, such as
+// Retention or MaxDelay, write Groups: []BrokerGroup{{Config: BrokerConfig{...}}}.
+//
+// The zero value is one name server and one broker, connected in memory, with a temporary
+// directory. StartCluster copies it. Defaults are in square brackets.
 type ClusterConfig struct {
 	Name            string   // ["DefaultCluster"]
 	NameServers     int      // number of name servers [1]
@@ -71,7 +82,7 @@ type ClusterConfig struct {
 
 // BrokerGroup describes a broker group: a master, with ID 0, and its slaves.
 type BrokerGroup struct {
-	Name   string
+	Name   string   // [in a ClusterConfig "broker-a"]; a group with a new name starts with an empty directory
 	Slaves int      // number of slaves [0]; their IDs count from 1
 	Addrs  []string // by broker ID; the Transport chooses missing ones
 	// Dirs and HAAddrs set BrokerConfig.Dir and HAAddr by broker ID; missing and empty
@@ -116,11 +127,12 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 		cfg.Transport = InMemory()
 	}
 	if len(cfg.Groups) == 0 {
-		cfg.Groups = []BrokerGroup{{Name: defaultGroup}}
+		cfg.Groups = []BrokerGroup{{}}
 	}
 	cfg.Groups = slices.Clone(cfg.Groups)
 	seen := make(map[string]bool)
 	for i, g := range cfg.Groups {
+		g.Name = cmp.Or(g.Name, defaultGroup)
 		if seen[g.Name] {
 			p.add("Groups: two groups are named %q", g.Name)
 		}

@@ -225,6 +225,8 @@ func RetryIn(err error, wait time.Duration) error { return consume.RetryIn(err, 
 //
 // A nil err stays nil, so "return RetryAfter(process(m), 5)" works.
 // Java: ConsumeConcurrentlyContext.setDelayLevelWhenNextConsume.
+//
+// Deprecated: use RetryIn, which takes a time. RetryAfter(err, 30) waits 2 h, not 30 s.
 func RetryAfter(err error, delayLevel int) error { return consume.RetryAfter(err, delayLevel) }
 
 // DeadLetter wraps a Handler's error to send the failed messages straight to

@@ -38,23 +38,17 @@ func defaultCachedTotal() int64 {
 	return max(min(defaultMaxCachedTotal, debug.SetMemoryLimit(-1)/8), 1<<20)
 }
 
-// ConsumerConfig configures a Consumer. NewConsumer copies it. Defaults are in square
-// brackets. Parentheses give the name in Java's DefaultMQPushConsumer, and its default
-// if that differs. Intervals such as persistConsumerOffsetInterval are in Timings.
+// ConsumerConfig configures a Consumer. Most programs set only these fields, and need the first three:
 //
-// These Java settings (with their defaults) have no equivalent:
+//	Group         string            // each group gets every message, and its members share the work
+//	Subscriptions map[string]Filter // the topics
+//	Handler       func(...) error   // see EachMessage and RetryIn
+//	Pop           bool              // a pool of workers, in which a slow message delays no other
+//	LiteTopics    bool              // the same, but in order for each Message.LiteTopic
+//	Concurrency   int               // handlers running at once [20]
+//	MaxReconsume  int               // retries before a dead letter [16; no limit with LiteTopics or Orderly]
 //
-//   - consumeThreadMin (20), adjustThreadPoolNumsThreshold (100000): there are always
-//     Concurrency workers.
-//   - pullInterval (0): the next pull is sent immediately.
-//   - pullThresholdForTopic, pullThresholdSizeForTopic (-1, off): MaxCachedTotal limits
-//     all topics together.
-//   - pullBatchSizeInBytes (256 KiB), postSubscriptionWhenPull (false): brokers limit a
-//     pull to 256 KiB and filter by the subscription in heartbeats.
-//   - consumerPullTimeoutMillis (30 s), mqClientApiTimeout (3 s): a pull times out 15 s
-//     after PullSuspend, rebalance requests after 3 s, offset requests after 5 s.
-//   - awaitTerminationMillisWhenShutdown (0): Shutdown waits until its context ends,
-//     Close for CloseTimeout.
+// NewConsumer copies it. Defaults are in square brackets.
 //
 // # Flow control
 //
@@ -72,6 +66,24 @@ func defaultCachedTotal() int64 {
 //
 // Up to 32 messages of one handler call or Poll share allocations, so keeping one keeps their
 // memory, except for bodies above 2 KiB.
+//
+// # Java's settings
+//
+// Parentheses give the name in Java's DefaultMQPushConsumer, and its default if that differs.
+// Intervals such as persistConsumerOffsetInterval are in Timings.
+// These Java settings (with their defaults) have no equivalent:
+//
+//   - consumeThreadMin (20), adjustThreadPoolNumsThreshold (100000): there are always
+//     Concurrency workers.
+//   - pullInterval (0): the next pull is sent immediately.
+//   - pullThresholdForTopic, pullThresholdSizeForTopic (-1, off): MaxCachedTotal limits
+//     all topics together.
+//   - pullBatchSizeInBytes (256 KiB), postSubscriptionWhenPull (false): brokers limit a
+//     pull to 256 KiB and filter by the subscription in heartbeats.
+//   - consumerPullTimeoutMillis (30 s), mqClientApiTimeout (3 s): a pull times out 15 s
+//     after PullSuspend, rebalance requests after 3 s, offset requests after 5 s.
+//   - awaitTerminationMillisWhenShutdown (0): Shutdown waits until its context ends,
+//     Close for CloseTimeout.
 type ConsumerConfig struct {
 	Group        string   // required (consumerGroup; DEFAULT_CONSUMER, which it refuses at start)
 	InstanceName string   // part of the client ID; "" = unique (instanceName; DEFAULT, which becomes pid#nanoTime)
@@ -141,7 +153,6 @@ type ConsumerConfig struct {
 	// of RetryIn, until they succeed.
 	// Done(n, err) consumes the first n and retries the rest. DeadLetter, or
 	// reaching MaxReconsume if set, moves a message to %DLQ%group and unblocks the queue.
-	// RetryAfter's level is ignored.
 	//
 	// With Pop, the broker keeps the order. With pulls in a clustering group, each queue is
 	// locked at its broker. A running handler can overlap with a later one only in these cases:
@@ -223,9 +234,9 @@ type ConsumerConfig struct {
 	// 22 need 32, 64 and 128 MiB. For a message beyond a limit, see MessageUnreadable (none).
 	InflateLimit int
 
-	// MaxReconsume is the number of retries before a message becomes a dead letter;
-	// NoRetries = none (maxReconsumeTimes). 0 uses the group's setting at the brokers, 16
-	// by default. With Orderly, 0 is unlimited as in RocketMQ.
+	// MaxReconsume is the number of retries before a message becomes a dead letter (maxReconsumeTimes).
+	// NoRetries (-1) gives up at the first failure, and math.MaxInt32 never. 0 uses the group's setting
+	// at the brokers, 16 by default. With Orderly or LiteTopics, 0 is unlimited as in RocketMQ.
 	//
 	// Differs: RocketMQ's clients always send their own default of 16, so the group's
 	// setting never applies.

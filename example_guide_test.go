@@ -28,12 +28,13 @@ func exampleOrder(ctx context.Context, c *pocketmq.Cluster, body string) {
 }
 
 // A durable cluster keeps a message across a restart, until a consumer has finished it.
+// MaxBytes limits its directory.
 func Example_durable() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "data")
 	exitOn(err)
 	defer os.RemoveAll(dir)
-	config := pocketmq.ClusterConfig{Dir: dir, Durable: true, Topics: map[string]int{"orders": 4}}
+	config := pocketmq.ClusterConfig{Dir: dir, Durable: true, MaxBytes: 64 << 20, Topics: map[string]int{"orders": 4}}
 
 	c, err := pocketmq.StartCluster(ctx, config)
 	exitOn(err)
@@ -54,6 +55,67 @@ func Example_durable() {
 	exitOn(err)
 	exitOn(c.WaitConsumed(ctx, "billing"))
 	// Output: 1 x tea
+}
+
+// With Pop, a consumer is a pool of workers. A failed job waits for its retry, and Admin.Jobs shows it.
+func Example_jobs() {
+	ctx := context.Background()
+	c := exampleCluster()
+	defer c.Close()
+	exampleOrder(ctx, c, "1 x tea")
+
+	failed := make(chan struct{})
+	pool, err := c.StartConsumer(ctx, pocketmq.ConsumerConfig{
+		Group:         "billing",
+		Subscriptions: map[string]pocketmq.Filter{"orders": {}},
+		Pop:           true,
+		Concurrency:   4,
+		Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
+			defer close(failed)
+			return pocketmq.RetryIn(errors.New("the bank is down"), time.Hour)
+		}),
+	})
+	exitOn(err)
+	<-failed
+	exitOn(pool.Shutdown(ctx))
+
+	jobs, err := c.Admin().Jobs(ctx, "billing", pocketmq.JobRetrying, 20)
+	exitOn(err)
+	for _, job := range jobs {
+		fmt.Printf("%s is %s: %s\n", job.Body, job.State, job.LastError())
+	}
+	// Output: 1 x tea is retrying: the bank is down
+}
+
+// With LiteTopics, a customer's messages are handled in order, also when one of them fails.
+func Example_orderPerKey() {
+	ctx := context.Background()
+	c := exampleCluster()
+	defer c.Close()
+	p, err := c.StartProducer(ctx, pocketmq.ProducerConfig{})
+	exitOn(err)
+	for _, step := range []string{"pay", "ship"} {
+		_, err = p.Send(ctx, &pocketmq.Message{Topic: "orders", LiteTopic: "alice", Body: []byte(step)})
+		exitOn(err)
+	}
+
+	_, err = c.StartConsumer(ctx, pocketmq.ConsumerConfig{
+		Group:         "billing",
+		Subscriptions: map[string]pocketmq.Filter{"orders": {}},
+		LiteTopics:    true,
+		Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			if string(m.Body) == "pay" && m.ReconsumeTimes == 0 {
+				return pocketmq.RetryIn(errors.New("the bank is down"), 10*time.Millisecond)
+			}
+			fmt.Println(m.LiteTopic, string(m.Body))
+			return nil
+		}),
+	})
+	exitOn(err)
+	exitOn(c.WaitConsumed(ctx, "billing"))
+	// Output:
+	// alice pay
+	// alice ship
 }
 
 func ExampleRetryIn() {

@@ -26,8 +26,15 @@ const (
 	maxRetries              = 100
 )
 
-// ProducerConfig configures a Producer. NewProducer copies it. Defaults are in square
-// brackets, the names in Java's DefaultMQProducer in parentheses.
+// ProducerConfig configures a Producer. For Cluster.StartProducer the zero value is enough. These
+// fields are the most common:
+//
+//	SendTimeout    time.Duration // for a send including all attempts [3 s]
+//	MaxMessageSize int           // bytes of a body [4 MiB]; the broker has a limit too
+//	MaxInFlight    int           // unfinished calls of SendAsync [1000]
+//
+// NewProducer copies it. Defaults are in square brackets, the names in Java's DefaultMQProducer
+// in parentheses.
 type ProducerConfig struct {
 	Group        string   // ["DEFAULT_PRODUCER"; with CheckTransaction "DEFAULT_TRANSACTION_PRODUCER"] (producerGroup)
 	InstanceName string   // part of the client ID; "" = unique (instanceName)

@@ -31,7 +31,8 @@ type MemoryNetwork struct {
 	runs  *lastrun.Network
 }
 
-// InMemory returns an empty network.
+// InMemory returns an empty network, which connects servers and clients without sockets. It does not
+// decide where messages are stored: see ClusterConfig.Dir.
 func InMemory() *MemoryNetwork {
 	n := memnet.New()
 	return &MemoryNetwork{n, n.Rules, new(lastrun.Network)}

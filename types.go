@@ -22,6 +22,7 @@ import (
 //	Properties  map[string]string // your own headers
 //	ShardingKey string            // equal keys go to one queue, in order
 //	LiteTopic   string            // an order per key, in which a failure blocks no other key
+//	Priority    int               // in a priority topic, pops get a higher one first
 //	Delay       time.Duration     // deliver after this time
 //	DeliverAt   time.Time         // or at this time
 //	DelayLevel  int               // or after one of the broker's fixed delays

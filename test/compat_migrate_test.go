@@ -1,5 +1,7 @@
 package pocketmq_test
 
+//lint:file-ignore SA1019 RetryAfter must keep working
+
 // These fixtures hold an export file, and a migration and an import that were interrupted. Package
 // migrate keeps its state in the target, so a fixture is the target with the source or the file.
 

@@ -1,5 +1,7 @@
 package pocketmq_test
 
+//lint:file-ignore SA1019 RetryAfter must keep working
+
 // The fixtures of format 3 hold messages that retention has moved to later log files, because they
 // are unconsumed or their topic has its own retention. Some were moved before a restart and again
 // after it.

@@ -1,5 +1,7 @@
 package pocketmq_test
 
+//lint:file-ignore SA1019 RetryAfter must keep working
+
 // .ci/fixtures copies the compat files into a released tree, so they use no helper from other files.
 // Fixtures are written and read in virtual time, which starts at a fixed date: retention and
 // delays do not depend on today's. They are zip files because git drops empty directories.

@@ -1,5 +1,7 @@
 package pocketmq_test
 
+//lint:file-ignore SA1019 RetryAfter must keep working
+
 // The fixtures of format 5 hold deleted dead letters, waiting retries, a change that a stopped
 // broker group has missed, and a broker whose limit an outage has used up.
 

@@ -151,7 +151,7 @@ func handleOrder(ctx context.Context, group string, m *pocketmq.MessageExt) erro
 		return ctx.Err()
 	}
 	if group == "billing" && m.Tag == "declined" && m.ReconsumeTimes < 2 {
-		return pocketmq.RetryAfter(errors.New("the card of "+strings.Join(m.Keys, " ")+" was declined"), 1)
+		return pocketmq.RetryIn(errors.New("the card of "+strings.Join(m.Keys, " ")+" was declined"), time.Second)
 	}
 	return nil
 }

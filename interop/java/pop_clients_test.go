@@ -1,5 +1,7 @@
 package java
 
+//lint:file-ignore SA1019 RetryAfter must keep working
+
 import (
 	"context"
 	"errors"

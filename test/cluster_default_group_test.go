@@ -1,0 +1,26 @@
+package pocketmq_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+func TestABrokerGroupWithoutANameKeepsTheDataOfTheDefaultOne(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}}
+		first, err := pocketmq.StartCluster(t.Context(), cfg)
+		require.NoError(t, err)
+		mqtest.Publish(t, first, text("T", "kept"))
+		require.NoError(t, first.Close())
+
+		cfg.Groups = []pocketmq.BrokerGroup{{Config: pocketmq.BrokerConfig{MaxDelay: time.Hour}}}
+		assert.Len(t, mqtest.Messages(t, run(t, cfg), "T"), 1)
+		assert.Empty(t, cfg.Groups[0].Name, "the config is copied")
+	})
+}
