@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client/admin"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -59,7 +60,8 @@ func queueLags(queues []admin.QueueProgress) (lags []QueueLag) {
 
 // SetOffset moves a group to an offset in one queue. The queue's consumer continues
 // there immediately and ignores the results of messages in flight. Without members, the
-// next one starts there.
+// next one starts there. The queue may be that of a lite topic, as in a Job.
+// To skip one job and no earlier ones, use CancelJob.
 //
 // In a broadcasting group it moves every connected member, but none that joins later.
 // RocketMQ 5 moves the one that pulls next.
@@ -78,7 +80,7 @@ func queueLags(queues []admin.QueueProgress) (lags []QueueLag) {
 // broker or a missing queue; ErrIllegalName, ErrUnreachable, ErrTimeout.
 // Java: resetOffsetByQueueId.
 func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, offset int64) error {
-	if err := cmp.Or(a.checkGroup(group), message.ValidateTopic(q.Topic)); err != nil {
+	if err := cmp.Or(a.checkGroup(group), checkQueueTopic(q.Topic)); err != nil {
 		return err
 	}
 	if q.QueueID < 0 {
@@ -89,6 +91,14 @@ func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, off
 		return fmt.Errorf("%w: %s is negative", ErrOffsetOutOfRange, what)
 	}
 	return a.withTimeout(ctx, what, func(ctx context.Context) error { return a.impl.SetOffset(ctx, group, q, offset) })
+}
+
+// checkQueueTopic accepts the name of a topic, or of a lite topic's queue.
+func checkQueueTopic(topic string) error {
+	if parent, name, isLite := lite.Topic(topic).Split(); isLite && lite.CheckName(name) == nil {
+		return message.ValidateTopic(parent)
+	}
+	return message.ValidateTopic(topic)
 }
 
 // ResetOffsets is SetOffset for all queues of a topic. It moves the group to the first

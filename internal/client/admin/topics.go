@@ -11,6 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -172,7 +173,7 @@ func (a *Admin) keepAlive(ctx context.Context, m master, topic string) (stop fun
 
 // TopicStats returns the offset range of each queue of a topic; nil if no master responded.
 func (a *Admin) TopicStats(ctx context.Context, topic string) (stats map[message.Queue]protocol.QueueStats, err error) {
-	results, err := onTopicMasters(ctx, a, topic, func(ctx context.Context, m master) (*protocol.GetTopicStatsResponse, error) {
+	results, err := onTopicMasters(ctx, a, lite.Topic(topic).Owner(), func(ctx context.Context, m master) (*protocol.GetTopicStatsResponse, error) {
 		return callMaster(ctx, a, m, &protocol.GetTopicStatsRequest{Topic: topic})
 	})
 	for _, result := range results {
