@@ -187,7 +187,8 @@ type Delivery struct {
 	Group string
 	// State is "waiting", "inFlight", "retrying", "dead", "consumed", "filtered", or "passed" for
 	// either of the last two while no member is connected. Brokers keep offsets, not receipts, so
-	// a message that the group has skipped counts as consumed.
+	// a message that the group has skipped or given up counts as consumed, as does a deleted dead letter.
+	// "inFlight" is JobRunning, and "waiting", "retrying" and "dead" are the values of JobState.
 	State     string
 	Failures  int       // attempts that have left a retry or a dead letter, or have expired
 	Due       time.Time // of the next attempt, if known
@@ -196,6 +197,7 @@ type Delivery struct {
 
 // Deliveries returns the progress with m of each consumer group that reads its topic, sorted.
 // After an error the result lacks groups, or their pending retries. It needs PocketMQ's brokers.
+// For one group, FindJobs is simpler, and also finds a scheduled message.
 func (a *Admin) Deliveries(ctx context.Context, m *MessageExt) (list []Delivery, _ error) {
 	found, err := resultWithin(ctx, a, "deliveries of a message", func(ctx context.Context) ([]admin.Delivery, error) {
 		if m == nil {

@@ -126,15 +126,15 @@ func isResend(q *protocol.ConsumerSendMsgBackRequest) bool {
 // markResent marks the copy of a dead letter. Its ReconsumeTimes counts the resend as a failure.
 func markResent(props string) string {
 	others := message.AppendWithout(nil, props, message.PropDLQOriginMessage)
-	return string(message.AppendProperty(others, message.PropDLQOriginMessage, resentMark))
+	return string(message.AppendProperty(others, message.PropDLQOriginMessage, ResentMark))
 }
 
-// resentMark is no message ID, so it differs from what RocketMQ stores in that property.
-const resentMark = "resent"
+// ResentMark is no message ID, so it differs from what RocketMQ stores in that property.
+const ResentMark = "resent"
 
 // discountResend leaves only failed attempts in the ReconsumeTimes of a new dead letter.
 func discountResend(rec *message.Record) {
-	if mark, _ := message.Property(rec.Properties, message.PropDLQOriginMessage); mark == resentMark {
+	if mark, _ := message.Property(rec.Properties, message.PropDLQOriginMessage); mark == ResentMark {
 		rec.Properties = string(message.AppendWithout(nil, rec.Properties, message.PropDLQOriginMessage))
 		rec.ReconsumeTimes--
 	}

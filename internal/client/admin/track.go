@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/send"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -50,7 +51,7 @@ func (a *Admin) Track(ctx context.Context, m *message.Ext) (list []Delivery, _ e
 			first = append(first, d)
 		}
 	}
-	pending, err := inShare(ctx, 2, func(ctx context.Context) (map[string]Delivery, error) { return a.scheduledRetries(ctx, at, m) })
+	pending, err := inShare(ctx, 2, func(ctx context.Context) (map[string]Delivery, error) { return a.pendingRetries(ctx, at, first, m) })
 	errs = append(errs, err)
 	for _, d := range first {
 		var err error
@@ -80,7 +81,7 @@ func (a *Admin) masterOf(ctx context.Context, q message.Queue) (master, error) {
 
 // progress considers only the group's position in m's queue.
 func (a *Admin) progress(ctx context.Context, at master, group string, m *message.Ext) (Delivery, error) {
-	d := Delivery{Group: group, State: waiting, Failures: m.ReconsumeTimes, LastError: m.LastError()}
+	d := Delivery{Group: group, State: waiting, Failures: failuresOf(m), LastError: m.LastError()}
 	open, err := callMaster(ctx, a, at, &protocol.ListUnfinishedRequest{Group: group, Topic: m.Queue.Topic, QueueID: m.Queue.QueueID, From: m.QueueOffset})
 	if err != nil {
 		return d, err
@@ -122,7 +123,41 @@ func (a *Admin) progress(ctx context.Context, at master, group string, m *messag
 	return d, nil
 }
 
-// scheduledRetries returns the retries of m that are not due yet, by retry topic.
+// pendingRetries returns the retries of m that are not due yet, by retry topic.
+func (a *Admin) pendingRetries(ctx context.Context, at master, of []Delivery, m *message.Ext) (map[string]Delivery, error) {
+	hasID := m.MsgID != m.OffsetMsgID
+	if !hasID {
+		return a.scheduledRetries(ctx, at, m)
+	}
+	retries := make(map[string]Delivery)
+	for _, d := range of {
+		jobs, err := a.findJobsAt(ctx, at, d.Group, m.MsgID)
+		if errors.Is(err, protocol.ErrNotSupported) {
+			return a.scheduledRetries(ctx, at, m)
+		}
+		if err != nil {
+			return retries, err
+		}
+		for _, job := range jobs {
+			r := job.Message
+			hasFailed := message.IsRetryTopic(r.Queue.Topic) || r.LastError() != "" // else its consumer has only extended it
+			if job.State == protocol.JobRetrying && hasFailed && isRetryOf(r, m) {
+				retries[message.RetryTopic(d.Group)] = Delivery{State: retrying, Failures: failuresOf(r), Due: job.Due, LastError: r.LastError()}
+			}
+		}
+	}
+	return retries, nil
+}
+
+// failuresOf returns the failed attempts of a message. Its ReconsumeTimes also counts a resend.
+func failuresOf(m *message.Ext) int {
+	if m.Property(message.PropDLQOriginMessage) == send.ResentMark {
+		return m.ReconsumeTimes - 1
+	}
+	return m.ReconsumeTimes
+}
+
+// scheduledRetries is pendingRetries for an earlier release, or a message without an ID. It reads all retries of the broker.
 func (a *Admin) scheduledRetries(ctx context.Context, at master, m *message.Ext) (map[string]Delivery, error) {
 	retries := make(map[string]Delivery)
 	return retries, a.eachScheduled(ctx, at, "", func(s Scheduled) {
@@ -134,7 +169,7 @@ func (a *Admin) scheduledRetries(ctx context.Context, at master, m *message.Ext)
 			return
 		}
 		if r, err := a.codec.DecodeExt(s.Record, at.name, s.Topic); err == nil && isRetryOf(r, m) {
-			retries[topic] = Delivery{State: retrying, Failures: r.ReconsumeTimes, Due: s.Due, LastError: r.LastError()}
+			retries[topic] = Delivery{State: retrying, Failures: failuresOf(r), Due: s.Due, LastError: r.LastError()}
 		}
 	})
 }
