@@ -21,7 +21,7 @@ import (
 // TestDeliveryHistories runs sends and admin changes on a lone broker, both kinds of pair
 // and a group with failover, under kills, power loss and name-server restarts. Every
 // message that is stored in the end must have reached every subscribed reader. A
-// changingGroup, a batchGroup and a busyTenant work at the same time. A restartPhase follows.
+// changingGroup, a batchGroup, a busyTenant and managedJobs work at the same time. A restartPhase follows.
 func TestDeliveryHistories(t *testing.T) {
 	t.Parallel()
 	synchronous := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}
@@ -71,6 +71,7 @@ func (h *deliveryHistory) run(seed uint64) {
 	defer changing.check(false)
 	defer startBatchGroup(t, c, h.rec, end).check(h.group.Config.Replication == pocketmq.SyncReplication)
 	defer startBusyTenant(t, c, h.rec, end).check(h.group.Config.Replication == pocketmq.SyncReplication)
+	defer startManagedJobs(t, c, h.rec, end).check(h.group.Config.Replication == pocketmq.SyncReplication)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.readLikeAnOfficialClient(ctx) })

@@ -22,7 +22,8 @@ import (
 
 // TestPopHistories runs the POP workload of TestLogStateHistories. Every fourth seed has no
 // faults. Another fourth flushes synchronously, and has power loss besides the other faults. Every
-// fifth pops in order. A changingGroup and a busyTenant work at the same time. A restartPhase follows.
+// fifth pops in order. A changingGroup, a busyTenant and managedJobs work at the same time.
+// A restartPhase follows.
 func TestPopHistories(t *testing.T) {
 	t.Parallel()
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(2, 4)), func(t *testing.T, rec *testenv.Run) {
@@ -33,6 +34,7 @@ func TestPopHistories(t *testing.T) {
 		h, seed := newStateHistory(t, rec, flush), rec.Seed
 		end := time.Now().Add(time.Minute)
 		pops, changing, tenant := startPopHistory(h, seed, end), startChangingGroup(t, h.c, rec, end), startBusyTenant(t, h.c, rec, end)
+		managed := startManagedJobs(t, h.c, rec, end)
 		for rng := rand.New(rand.NewPCG(seed, 0)); seed%4 != 0 && time.Now().Before(end); {
 			pauseOnGrid(rng, 16)
 			changing.during(func() { h.fault(rng) })
@@ -40,6 +42,7 @@ func TestPopHistories(t *testing.T) {
 		pops.check(seed%4 == 0)
 		changing.check(true)
 		tenant.check(true)
+		managed.check(true)
 		h.checkProgress()
 		runRestartPhase(t, rec, h.c, h.cfg)
 	})

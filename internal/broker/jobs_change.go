@@ -73,7 +73,8 @@ func (b *Broker) changeCopies(ctx context.Context, q *protocol.ChangeJobRequest)
 		}
 	}
 	isRetry := func(job foundJob) bool { return job.holder == message.RetryTopic(q.Group) }
-	if q.GiveUp && slices.ContainsFunc(copies, isRetry) { // a crash must not undo the commits of its earlier copies
+	restsOnCommits := slices.ContainsFunc(copies, isRetry) || slices.ContainsFunc(queues, b.isPulled)
+	if q.GiveUp && restsOnCommits { // a crash must not bring back a copy that the group has finished
 		if err := b.pop.SaveCommits(queues); err != nil {
 			return false, err
 		}
@@ -132,7 +133,7 @@ func (b *Broker) checkOnlyReader(ctx context.Context, group string, s Scheduled)
 		}
 		if state != "" {
 			return protocol.Errorf(protocol.RequestCodeNotSupported,
-				"changing a scheduled message that another group gets too is not supported: its producer can recall it")
+				"changing a scheduled message that another group gets too is not supported: its producer can recall it, or delete the unused groups of its topic")
 		}
 	}
 	return nil
