@@ -438,6 +438,10 @@ func TestExamplesOfClientCommandsWork(t *testing.T) {
 			id := decoded[operate.SentView](o, "send orders 1").ID
 			o.failAll()
 			o.ok("group create agents --lite-parent orders")
+			if strings.Contains(line, "order-17") {
+				commands("topic create mail", "send mail --delay 1h --key order-17 x")(o)
+				require.NoError(o, o.c.Admin().SkipBacklog(o.Context(), "billing", "mail"))
+			}
 			if strings.Contains(line, "broker remove") {
 				require.NoError(o, o.c.Kill("broker-a", 0))
 			}

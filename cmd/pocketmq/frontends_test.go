@@ -83,6 +83,34 @@ func topicState(topic string) func(*operator) string {
 	}
 }
 
+// scheduleTwoJobs gives the group billing two scheduled jobs.
+func scheduleTwoJobs(o *operator) {
+	o.ok("group create billing")
+	o.ok("group reset billing orders --to last")
+	o.ok("send orders --delay 1h --key order-17 reminder")
+	o.ok("send orders --delay 2h --key order-18 invoice")
+}
+
+func changeJobsOfKey(f func(*pocketmq.Admin, context.Context, string, pocketmq.Job) error) func(context.Context, *pocketmq.Admin, string) (any, error) {
+	return change(func(ctx context.Context, a *pocketmq.Admin) error {
+		jobs, err := a.FindJobs(ctx, "billing", "order-17")
+		for _, job := range jobs {
+			err = cmp.Or(err, f(a, ctx, "billing", job))
+		}
+		return err
+	})
+}
+
+func listedJobsState(o *operator) string {
+	jobs, err := o.c.Admin().Jobs(o.Context(), "billing", "", 0)
+	require.NoError(o, err)
+	var parts []string
+	for _, job := range jobs {
+		parts = append(parts, fmt.Sprintf("%s %s", job.State, job.Body))
+	}
+	return strings.Join(parts, ", ")
+}
+
 func groupState(o *operator) (state string) {
 	list, err := o.c.Admin().GroupConfigs(o.Context(), false)
 	require.NoError(o, err)
@@ -364,6 +392,23 @@ func adminCases() []adminCase {
 			return bodies, err
 		},
 		command: "group jobs billing --state dead", request: "GET groups/billing/jobs?state=dead", shows: "second",
+	}, {
+		name: "find a job by its key", setup: scheduleTwoJobs,
+		call: func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {
+			jobs, err := a.FindJobs(ctx, "billing", "order-17")
+			var bodies []string
+			for _, job := range jobs {
+				bodies = append(bodies, string(job.Body))
+			}
+			return bodies, err
+		},
+		command: "group jobs billing --key order-17", shows: "reminder", hides: "invoice",
+	}, {
+		name: "run a job by its key", setup: scheduleTwoJobs, call: changeJobsOfKey((*pocketmq.Admin).RunJobNow), state: listedJobsState,
+		command: "group run-job billing order-17", want: outcome{state: "waiting reminder, scheduled invoice"},
+	}, {
+		name: "cancel a job by its key", setup: scheduleTwoJobs, call: changeJobsOfKey((*pocketmq.Admin).CancelJob), state: listedJobsState,
+		command: "group cancel-job billing order-17", want: outcome{state: "scheduled invoice"},
 	}, {
 		name: "count jobs", setup: failed,
 		call: func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {

@@ -29,7 +29,7 @@ func GroupCommand(env *command.Env) *cobra.Command {
 		groupListCommand(f), groupSettingsCommand(f, true), groupSettingsCommand(f, false), groupResetCommand(f),
 		deadLettersCommand(f), resendCommand(f), deleteDeadLettersCommand(f),
 		ofGroup("describe", "show a group's settings, members and lag", describeGroup),
-		groupLagCommand(f), liteLagCommand(f), groupJobsCommand(f),
+		groupLagCommand(f), liteLagCommand(f), groupJobsCommand(f), runJobCommand(f), cancelJobCommand(f),
 		ofGroup("members", "show a group's members and their queues", showMembers),
 		ofGroup("delete", "delete a group with its offsets and pending retries", deleteGroup))
 	cmd.Example = "  pocketmq group list\n  pocketmq group lag billing"
