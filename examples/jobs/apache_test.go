@@ -66,6 +66,8 @@ func TestApacheRunsTheShop(t *testing.T) {
 	assert.ErrorIs(t, err, pocketmq.ErrNotSupported)
 	_, err = b.Admin().Jobs(ctx, "mail", "", 0)
 	assert.ErrorIs(t, err, pocketmq.ErrNotSupported)
+	_, err = b.Admin().FindJobs(ctx, "mail", "express")
+	assert.ErrorIs(t, err, pocketmq.ErrNotSupported)
 	_, err = b.Admin().Lag(ctx, "mail")
 	assert.NoError(t, err)
 }

@@ -5,6 +5,9 @@
 //	curl -d email=ann@example.com -d express=true localhost:8080/orders/1
 //	curl -d email=bob@example.invalid localhost:8080/orders/2    # its mail fails
 //	curl -X POST localhost:8080/orders/1/pay
+//	curl localhost:8080/orders/2                                 # its jobs
+//	curl -X POST localhost:8080/orders/2/run                     # retry and remind now
+//	curl -X POST localhost:8080/orders/2/cancel                  # give up those that are not running
 //	curl localhost:8080/status
 //
 // To deploy, start the new process, and then send SIGTERM to the old one.
@@ -26,6 +29,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/pocketmq/pocketmq/contrib/outbox"
 )
 
 // stopTimeout is how long requests, and then jobs, may finish after a signal.
@@ -86,7 +91,7 @@ func (s *shop) run(ctx context.Context, dir, listen, nameServer string) error {
 		return err
 	}
 	s.log.Info("listening", "addr", listener.Addr())
-	server := &http.Server{Handler: s.routes(b), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: s.routes(b, relay), ReadHeaderTimeout: 10 * time.Second}
 	defer s.stop(server.Shutdown)
 	failed := make(chan error, 1) // Serve also returns after Shutdown
 	go func() { failed <- server.Serve(listener) }()
@@ -108,7 +113,7 @@ func (s *shop) stop(shutdown func(context.Context) error) {
 	}
 }
 
-func (s *shop) routes(b broker) http.Handler {
+func (s *shop) routes(b broker, relay *outbox.Relay) http.Handler {
 	mux := http.NewServeMux()
 	handle := func(pattern string, failure int, serve func(http.ResponseWriter, *http.Request) error) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
@@ -123,6 +128,15 @@ func (s *shop) routes(b broker) http.Handler {
 	})
 	handle("POST /orders/{id}/pay", http.StatusConflict, func(_ http.ResponseWriter, r *http.Request) error {
 		return s.pay(r.Context(), r.PathValue("id"))
+	})
+	handle("POST /orders/{id}/cancel", http.StatusConflict, func(_ http.ResponseWriter, r *http.Request) error {
+		return s.cancel(r.Context(), b.Admin(), relay, r.PathValue("id"))
+	})
+	handle("POST /orders/{id}/run", http.StatusConflict, func(_ http.ResponseWriter, r *http.Request) error {
+		return eachJob(r.Context(), b.Admin(), relay, r.PathValue("id"), b.Admin().RunJobNow)
+	})
+	handle("GET /orders/{id}", http.StatusServiceUnavailable, func(w http.ResponseWriter, r *http.Request) error {
+		return writeOrder(r.Context(), w, b.Admin(), relay, r.PathValue("id"))
 	})
 	handle("GET /status", http.StatusServiceUnavailable, func(w http.ResponseWriter, r *http.Request) error {
 		var page bytes.Buffer

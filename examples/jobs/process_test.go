@@ -120,9 +120,13 @@ type history struct {
 	interrupted  map[string]bool // running at a kill, and not started since
 	resumed      []time.Duration // from the start of the process
 	firstServed  time.Time
+	toCancel     map[string]bool // orders, from before the request
+	cancelled    map[string]bool // orders, once the shop has logged it
+	ranEarly     int
 }
 
-// order places orders until the process is gone. Every fourth rolls back.
+// order places orders until the process is gone. Every fourth rolls back. It cancels some of the
+// others, and runs the jobs of some early.
 func (h *history) order(addr string) {
 	for range time.Tick(30 * time.Millisecond) {
 		h.orders++
@@ -136,8 +140,36 @@ func (h *history) order(addr string) {
 			return
 		case http.StatusOK:
 			h.acknowledged = append(h.acknowledged, id)
+			h.manage(addr, id)
 		}
 	}
+}
+
+func (h *history) manage(addr, id string) {
+	switch h.orders % 6 {
+	case 1:
+		h.toCancel[id] = true
+		for range time.Tick(10 * time.Millisecond) {
+			isRunning := post(addr, id+"/cancel", "", false) == http.StatusConflict
+			if !isRunning {
+				return
+			}
+		}
+	case 3:
+		if post(addr, id+"/run", "", false) == http.StatusOK {
+			h.ranEarly++
+		}
+	}
+}
+
+// kept returns the jobs whose orders the test has not tried to cancel.
+func (h *history) kept(jobs []string) []string {
+	return slices.DeleteFunc(slices.Clone(jobs), func(job string) bool { return h.toCancel[orderOf(job)] })
+}
+
+func orderOf(job string) string {
+	_, id, _ := strings.Cut(job, "order=")
+	return id
 }
 
 // follow reads a run to its end. It calls client with the address, and resumed once no job is interrupted.
@@ -162,6 +194,9 @@ func (h *history) follow(t *testing.T, p *process, client func(addr string), res
 }
 
 func (h *history) note(t *testing.T, p *process) {
+	if strings.Contains(p.lines.Text(), "jobs cancelled") {
+		h.cancelled[orderOf(p.lines.Text())] = true
+	}
 	m := jobLine.FindStringSubmatch(p.lines.Text())
 	if m == nil {
 		return
@@ -171,6 +206,7 @@ func (h *history) note(t *testing.T, p *process) {
 		delete(h.running, job)
 		return
 	}
+	assert.False(t, h.cancelled[orderOf(job)], "%s starts after its cancellation", job)
 	h.started[job] = true
 	h.running[job] = true
 	if h.interrupted[job] {
@@ -203,6 +239,7 @@ func testKills(t *testing.T, binary string) {
 	const period = 250 * time.Millisecond
 	args := []string{"-listen=127.0.0.1:0", "-transcode=80ms", "-remind-after=300ms", "-mail-every=5ms", "-report-every=" + period.String()}
 	h := history{started: map[string]bool{}, running: map[string]bool{}, interrupted: map[string]bool{}}
+	h.toCancel, h.cancelled = map[string]bool{}, map[string]bool{}
 	for i := range kills {
 		p := start(t, dir, binary, args...)
 		killSoon := func() { time.AfterFunc(rand.N(600*time.Millisecond), func() { _ = p.Process.Kill() }) }
@@ -223,6 +260,7 @@ func testKills(t *testing.T, binary string) {
 		want = append(want, "job=confirm order="+id, "job=remind order="+id, "job=transcode order="+id)
 	}
 	slices.Sort(want)
+	needed := h.kept(want)
 	const finished = `SELECT 'job=' || job || ' order=' || order_id FROM done ORDER BY 1`
 	p := start(t, dir, binary, args...)
 	drain := func(addr string) {
@@ -230,7 +268,7 @@ func testKills(t *testing.T, binary string) {
 		for range time.Tick(100 * time.Millisecond) {
 			idle, err := isIdle(addr)
 			caughtUp := slices.ContainsFunc(reported(t, db), p.began.Before)
-			drained := idle && caughtUp && len(column(t, db, finished)) >= len(want)
+			drained := idle && caughtUp && len(h.kept(column(t, db, finished))) >= len(needed)
 			if !assert.NoError(t, err) || drained {
 				return
 			}
@@ -239,8 +277,9 @@ func testKills(t *testing.T, binary string) {
 	h.follow(t, p, drain, func() {})
 
 	assert.Subset(t, committed, h.acknowledged)
-	assert.Equal(t, want, column(t, db, finished), "every committed order has its jobs")
-	assert.Equal(t, want, slices.Sorted(maps.Keys(h.started)), "no other order has one")
+	assert.Equal(t, needed, h.kept(column(t, db, finished)), "every committed order has its jobs, unless it is cancelled")
+	assert.Equal(t, needed, h.kept(slices.Sorted(maps.Keys(h.started))))
+	assert.Subset(t, want, slices.Collect(maps.Keys(h.started)), "no other order has one")
 	reports := reported(t, db)
 	require.NotEmpty(t, reports)
 	assert.Equal(t, everyPeriod(reports[0], period, len(reports)), reports, "each period has one report")
@@ -248,6 +287,8 @@ func testKills(t *testing.T, binary string) {
 	assert.Greater(t, reports[len(reports)-1], p.began, "the periods between the runs have one")
 	if long {
 		require.NotEmpty(t, h.resumed)
+		require.NotEmpty(t, h.cancelled)
+		t.Logf("%d orders cancelled, %d of their jobs never ran, %d orders run early", len(h.cancelled), len(want)-len(h.started), h.ranEarly)
 		slices.Sort(h.resumed)
 		t.Logf("%d kills, %d of %d orders committed, %d periods, %d interrupted jobs resumed: median %v, worst %v", kills, len(committed), h.orders,
 			len(reports), len(h.resumed), h.resumed[len(h.resumed)/2].Round(time.Millisecond), slices.Max(h.resumed).Round(time.Millisecond))

@@ -72,10 +72,11 @@ func (s *shop) addJobs(ctx context.Context, tx *sql.Tx, o order) error {
 	if o.express {
 		priority = urgent
 	}
+	keys := []string{o.id}
 	return outbox.Add(ctx, tx,
-		&pocketmq.Message{Topic: "mail", Tag: "confirm", Body: []byte(o.id), Priority: priority},
-		&pocketmq.Message{Topic: "mail", Tag: "remind", Body: []byte(o.id), Priority: normal, Delay: s.remindAfter},
-		&pocketmq.Message{Topic: "video", Tag: "transcode", Body: []byte(o.id), Priority: priority},
+		&pocketmq.Message{Topic: "mail", Tag: "confirm", Keys: keys, Body: []byte(o.id), Priority: priority},
+		&pocketmq.Message{Topic: "mail", Tag: "remind", Keys: keys, Body: []byte(o.id), Priority: normal, Delay: s.remindAfter},
+		&pocketmq.Message{Topic: "video", Tag: "transcode", Keys: keys, Body: []byte(o.id), Priority: priority},
 	)
 }
 
@@ -110,9 +111,48 @@ func (s *shop) writeStatus(ctx context.Context, w io.Writer, admin *pocketmq.Adm
 			return err
 		}
 		for _, job := range jobs {
-			wait := max(time.Until(job.Due), 0).Round(time.Second)
-			fmt.Fprintf(w, "  %s %s %q, due in %v %s\n", job.State, job.Tag, job.Body, wait, job.LastError())
+			writeJob(w, job)
 		}
 	}
 	return nil
+}
+
+// eachJob calls f for the unfinished jobs of an order. It empties the outbox first, so that the broker has them all.
+func eachJob(ctx context.Context, admin *pocketmq.Admin, relay *outbox.Relay, id string, f jobAction) error {
+	err := relay.Flush(ctx)
+	if err != nil {
+		return err
+	}
+	for _, queue := range []string{"mail", "video"} {
+		jobs, findErr := admin.FindJobs(ctx, queue, id)
+		err = errors.Join(err, findErr)
+		for _, job := range jobs {
+			err = errors.Join(err, f(ctx, queue, job))
+		}
+	}
+	return err
+}
+
+type jobAction func(ctx context.Context, queue string, job pocketmq.Job) error
+
+// cancel gives up the jobs of an order. It fails while one of them runs, and may be repeated.
+func (s *shop) cancel(ctx context.Context, admin *pocketmq.Admin, relay *outbox.Relay, id string) error {
+	err := eachJob(ctx, admin, relay, id, admin.CancelJob)
+	if err == nil {
+		s.log.Info("jobs cancelled", "order", id)
+	}
+	return err
+}
+
+// writeOrder writes the state of each unfinished job of an order.
+func writeOrder(ctx context.Context, w io.Writer, admin *pocketmq.Admin, relay *outbox.Relay, id string) error {
+	return eachJob(ctx, admin, relay, id, func(_ context.Context, _ string, job pocketmq.Job) error {
+		writeJob(w, job)
+		return nil
+	})
+}
+
+func writeJob(w io.Writer, job pocketmq.Job) {
+	wait := max(time.Until(job.Due), 0).Round(time.Second)
+	fmt.Fprintf(w, "  %s %s %q, due in %v %s\n", job.State, job.Tag, job.Body, wait, job.LastError())
 }

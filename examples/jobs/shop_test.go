@@ -115,6 +115,31 @@ func TestADayInTheShop(t *testing.T) {
 	})
 }
 
+func TestTheJobsOfAnOrderAreShownRunAndCancelled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		s, mail := newShop(t, time.Minute)
+		c := mqtest.Run(t, pocketmq.ClusterConfig{})
+		relay, err := s.startJobs(ctx, c)
+		require.NoError(t, err)
+		defer relay.Close()
+
+		require.NoError(t, s.place(ctx, order{id: "early", email: "ann@example.com"}))
+		require.NoError(t, s.place(ctx, order{id: "cancelled", email: "ann@example.com"}))
+		time.Sleep(5 * time.Second)
+		var page strings.Builder
+		require.NoError(t, writeOrder(ctx, &page, c.Admin(), relay, "early"))
+		assert.Regexp(t, `^  scheduled remind "early", due in 23h59m5\ds \n  running transcode "early", due in 0s \n$`, page.String())
+
+		require.NoError(t, eachJob(ctx, c.Admin(), relay, "early", c.Admin().RunJobNow))
+		assert.ErrorIs(t, s.cancel(ctx, c.Admin(), relay, "cancelled"), pocketmq.ErrIllegalOperation, "its video is running")
+		time.Sleep(time.Minute)
+		require.NoError(t, s.cancel(ctx, c.Admin(), relay, "cancelled"))
+		assert.Equal(t, []string{"please pay order early"}, mail.received()[2:])
+		assert.Contains(t, status(t, s, c), "mail: {Waiting:0 Running:0 Retrying:0 Scheduled:0 Dead:0}")
+	})
+}
+
 const transcoded = `SELECT order_id FROM done WHERE job = 'transcode' ORDER BY rowid`
 
 func TestFourWorkersStayBusyAndUrgentJobsPassTheBacklog(t *testing.T) {

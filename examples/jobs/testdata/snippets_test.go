@@ -62,3 +62,21 @@ func TestTwoStartsLeaveOneReportForEachDay(t *testing.T) {
 	assert.GreaterOrEqual(t, reports, int64(3), "the relay may also send during a fast-forward")
 	assert.Equal(t, days, reports)
 }
+
+func TestOneJobIsShownAndCancelled(t *testing.T) {
+	ctx := t.Context()
+	db := openDB(t.TempDir() + "/app.db")
+	defer db.Close()
+	c := mqtest.Run(t, pocketmq.ClusterConfig{Groups: brokers()})
+	defer startJobs(ctx, c, db).Close()
+	mqtest.Publish(t, c, &pocketmq.Message{Topic: "jobs", Keys: []string{"bob"}, Body: []byte("{}"), Delay: time.Hour})
+	page := func() string {
+		var page strings.Builder
+		require.NoError(t, writeJob(ctx, &page, c.Admin(), "bob"))
+		return page.String()
+	}
+
+	assert.Regexp(t, "^scheduled 0 ", page())
+	require.NoError(t, cancelJobs(ctx, c.Admin(), "bob"))
+	assert.Empty(t, page())
+}
