@@ -314,11 +314,7 @@ func TestOneJobIsFoundAndChangedAfterTheCleanerHasMovedIt(t *testing.T) {
 		}
 		before := progress()
 		for range 2 {
-			for range 30 {
-				r.send("x", func(m *pocketmq.Message) { m.Body = noise(20 << 10) }, slices.Repeat([]string{"traffic"}, 10)...)
-				time.Sleep(10 * time.Second)
-			}
-			require.Greater(t, r.c.Master("broker-a").Status().MinPosition, int64(100))
+			r.passTraffic()
 			assert.Equal(t, before, progress())
 		}
 		r.ran()
@@ -327,6 +323,42 @@ func TestOneJobIsFoundAndChangedAfterTheCleanerHasMovedIt(t *testing.T) {
 		assert.Equal(t, []string{"fail", "timer"}, r.ran())
 		time.Sleep(5 * time.Second)
 		assert.Equal(t, []string{"retrying fail in 1h after 2: busy", "dead die after 1: invalid"}, r.states(keys...))
+	})
+}
+
+// passTraffic sends more than a smallBroker holds, so that the cleaner moves all that it keeps.
+func (r *jobPool) passTraffic() {
+	before := r.c.Master("broker-a").Status().SyncedPosition
+	for range 30 {
+		r.send("x", func(m *pocketmq.Message) { m.Body = noise(20 << 10) }, slices.Repeat([]string{"traffic"}, 10)...)
+		time.Sleep(10 * time.Second)
+	}
+	require.Greater(r.t, r.c.Master("broker-a").Status().MinPosition, before)
+}
+
+func TestOneJobIsFoundOnceOnlyItsLightQueueKeepsIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const light = "%LMQ%ann"
+		r := newJobPool(t, smallBroker(t), pocketmq.ConsumerConfig{})
+		other := r.cfg
+		other.Group, other.Handler = "other", func(context.Context, []*pocketmq.MessageExt) error { return nil }
+		consumer(t, r.c, other)
+		r.cfg.Subscriptions, r.cfg.LightParent = all(light), "T"
+		co := r.start()
+		toLight := func(m *pocketmq.Message) { m.LightQueues = []string{light} }
+		r.send("", toLight, "start")
+		time.Sleep(time.Minute)
+		require.Equal(t, []string{"start"}, r.ran())
+		require.NoError(t, co.Close())
+		r.send("", toLight, "a", "b", "c")
+		for range 2 {
+			r.passTraffic()
+			assert.Equal(t, []string{"waiting a", "waiting b", "waiting c"}, r.states("start", "a", "b", "c"))
+		}
+		r.cancel("b")
+		r.start()
+		time.Sleep(time.Minute)
+		assert.ElementsMatch(t, []string{"a", "c"}, r.ran())
 	})
 }
 

@@ -133,7 +133,7 @@ func (b *Broker) checkOnlyReader(ctx context.Context, group string, s Scheduled)
 		}
 		if state != "" {
 			return protocol.Errorf(protocol.RequestCodeNotSupported,
-				"changing a scheduled message that another group gets too is not supported: its producer can recall it, or delete the unused groups of its topic")
+				"changing a scheduled message that another group gets too is not supported: recall it, or delete the unused groups of its topic")
 		}
 	}
 	return nil
