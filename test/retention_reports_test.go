@@ -2,6 +2,9 @@ package pocketmq_test
 
 import (
 	"context"
+	"log/slog"
+	"regexp"
+	"strconv"
 	"testing"
 	"time"
 
@@ -93,4 +96,30 @@ func (r *limitRig) reportedLosses() map[string]int {
 		reported[e.Group] += int(e.Messages)
 	}
 	return reported
+}
+
+func TestContinuingLossesAreSummedUpInTheLog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var log logText
+		r := newRetentionRig(t, pocketmq.BrokerConfig{Retention: -1, RetentionBytes: 4 * smallFile}, func(cfg *pocketmq.ClusterConfig) {
+			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			cfg.Subscriptions = map[string][]string{"stopped": {"T"}}
+		})
+		for i := range 150 {
+			r.send("T", i, i+1, 8)
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, r.c.Close())
+		require.Greater(t, len(eventsOf[pocketmq.UnconsumedDeleted](&r.events)), 10)
+
+		var logged int64
+		warnings := regexp.MustCompile(`retention deleted unconsumed .* messages=(\d+)`).FindAllStringSubmatch(log.text.String(), -1)
+		for _, warning := range warnings {
+			n, err := strconv.ParseInt(warning[1], 10, 64)
+			require.NoError(t, err)
+			logged += n
+		}
+		assert.Len(t, warnings, 4, "the first, one for each minute, and the rest at the stop")
+		assert.Equal(t, r.lost(), map[string]int64{"stopped T size": logged})
+	})
 }

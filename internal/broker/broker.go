@@ -284,6 +284,7 @@ func (b *Broker) stop(cause error, closeStore func(*store.Store) error) error {
 	b.env.Tasks.Cancel(cause)
 	err := b.stopServing()
 	err = errors.Join(err, storage.CloseError(closeStore(b.storage.Store())))
+	b.retention.LogLosses(0)
 	b.env.Watch.Changed(node.Roles)
 	b.env.Log.Info("broker closed")
 	return err
@@ -341,6 +342,7 @@ func (b *Broker) persist(ctx context.Context) {
 		b.env.Log.Error("confirmed position not persisted", "err", err)
 	}
 	b.warnNoSnapshot(b.runner.SaveIfDue(ctx))
+	b.retention.LogLosses(retain.LossInterval)
 	if err := b.delays.persist(ctx); err != nil && ctx.Err() == nil {
 		b.env.Log.Error("progress of delayed messages not persisted", "err", err)
 	}

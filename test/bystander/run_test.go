@@ -73,7 +73,6 @@ type run struct {
 	mu       sync.Mutex // guards the rest
 	messages []*sent    // by the number in the body
 	deleted  int64      // unconsumed messages that retention has reported
-	reports  int        // of those; one for each deletion
 }
 
 func runCell(t *testing.T, tr trouble, kind consumerKind, durable bool) {
@@ -101,7 +100,6 @@ func (r *run) start() {
 				r.mu.Lock()
 				defer r.mu.Unlock()
 				r.deleted += lost.Messages
-				r.reports++
 			}
 		},
 	})
@@ -272,11 +270,9 @@ func (r *run) isAffected(s *sent) bool {
 }
 
 func (r *run) checkCosts(written int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	most := r.trouble.bounds
 	ratio := float64(written) / float64(r.sentBytes)
-	warnings, lines := int(r.log.warnings.Load())-r.reports, int(r.log.lines.Load())
+	warnings, lines := int(r.log.warnings.Load()), int(r.log.lines.Load())
 	r.t.Logf("written per byte %.2f, warnings %d, log lines %d", ratio, warnings, lines)
 	assert.LessOrEqual(r.t, ratio, cmp.Or(most.written, usual.written), "bytes written per byte sent")
 	assert.LessOrEqual(r.t, warnings, cmp.Or(most.warnings, usual.warnings), "warnings")

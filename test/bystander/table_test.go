@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { testenv.Main(m) }
 type bounds struct {
 	latency  time.Duration // from a send to the handler, for the messages that the trouble must not affect
 	written  float64       // bytes written to files, per byte of the bodies sent
-	warnings int           // log lines of level Warn or higher, besides the reports of deleted messages
+	warnings int           // log lines of level Warn or higher
 	lines    int           // log lines of level Info or higher
 }
 
@@ -70,7 +70,7 @@ var troubles = []trouble{
 			}
 			return ctx.Err()
 		},
-		bounds: bounds{written: 2, warnings: 30}, // at this low rate, checkpoints add half
+		bounds: bounds{written: 2, warnings: 70}, // at this low rate, checkpoints add half
 	},
 	{name: "failing message", bad: 1, lasts: true, handle: failBad(errDown)},
 	{name: "failing message with RetryIn", bad: 1, lasts: true, handle: failBad(pocketmq.RetryIn(errDown, 30*time.Second))},
@@ -96,7 +96,7 @@ var troubles = []trouble{
 			}
 			return nil
 		},
-		bounds: bounds{written: 10, lines: 1200}, // each retry of a pulled message is two copies
+		bounds: bounds{written: 10, warnings: 80, lines: 1200}, // each retry of a pulled message is two copies
 	},
 	{
 		name: "slow disk",

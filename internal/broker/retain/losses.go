@@ -57,6 +57,7 @@ func (p *Policy) RemovedRanges(why store.DeletionReason, queues map[store.QueueI
 	for _, lost := range losses {
 		p.report(lost, why)
 	}
+	p.LogLosses(LossInterval)
 	if why == store.DeletedForSize || why == store.DeletedForSpace {
 		p.reportEarly(why, queues)
 	}
@@ -148,15 +149,11 @@ func (p *Policy) expectsAll(r reader) bool {
 // Missed is the metadata's hook of that name. The reason for the deletion is no longer known.
 func (p *Policy) Missed(group, topic string, messages int64) {
 	p.report(Backlog{group, topic, messages}, "")
+	p.LogLosses(LossInterval)
 }
 
 func (p *Policy) report(lost Backlog, why store.DeletionReason) {
-	advice := "consume them sooner, keep them longer or set KeepUnconsumed"
-	if p.Meta.MaxAge(lost.Topic) > 0 {
-		advice = "consume them sooner or raise the topic's MaxAge"
-	}
-	p.Env.Log.Warn("retention deleted unconsumed messages: "+advice,
-		"group", lost.Group, "topic", lost.Topic, "messages", lost.Messages, "reason", why, risk.Lost())
+	p.lossLog.add(lossKey{lost.Group, lost.Topic, why}, lost.Messages)
 	p.Stats.Group(lost.Group, lost.Topic).Deleted.Add(lost.Messages)
 	p.Events.UnconsumedDeleted(lost.Group, lost.Topic, lost.Messages, string(why))
 }

@@ -37,6 +37,7 @@ type Policy struct {
 	Full    func()
 
 	replacements replacements
+	lossLog      lossLog
 
 	listings     atomic.Pointer[map[listingKey]listing] // see lister
 	scans        atomic.Pointer[map[scanKey]queueScan]  // see lightScanner
