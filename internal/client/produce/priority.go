@@ -48,13 +48,14 @@ func withLowestPriority(route *client.Route, queues []message.Queue, q message.Q
 	if !hasPriorities(data) {
 		return q
 	}
-	inOrder := slices.All(queues)
-	if data.SysFlag&protocol.SysFlagReversePriorities != 0 {
-		inOrder = slices.Backward(queues)
-	}
-	for _, lowest := range inOrder {
-		if lowest.BrokerName == q.BrokerName {
-			return lowest
+	isReversed := data.SysFlag&protocol.SysFlagReversePriorities != 0
+	for _, other := range queues {
+		isLower := other.QueueID < q.QueueID
+		if isReversed {
+			isLower = other.QueueID > q.QueueID
+		}
+		if isLower && other.BrokerName == q.BrokerName {
+			q = other
 		}
 	}
 	return q
