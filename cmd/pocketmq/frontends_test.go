@@ -402,13 +402,15 @@ func adminCases() []adminCase {
 			}
 			return bodies, err
 		},
-		command: "group jobs billing --key order-17", shows: "reminder", hides: "invoice",
+		command: "group jobs billing --key order-17", request: "GET groups/billing/jobs?key=order-17", shows: "reminder", hides: "invoice",
 	}, {
 		name: "run a job by its key", setup: scheduleTwoJobs, call: changeJobsOfKey((*pocketmq.Admin).RunJobNow), state: listedJobsState,
-		command: "group run-job billing order-17", want: outcome{state: "waiting reminder, scheduled invoice"},
+		command: "group run-job billing order-17", request: `POST groups/billing/jobs/run {"key": "order-17"}`,
+		want: outcome{state: "waiting reminder, scheduled invoice"},
 	}, {
 		name: "cancel a job by its key", setup: scheduleTwoJobs, call: changeJobsOfKey((*pocketmq.Admin).CancelJob), state: listedJobsState,
-		command: "group cancel-job billing order-17", want: outcome{state: "scheduled invoice"},
+		command: "group cancel-job billing order-17", request: `POST groups/billing/jobs/cancel {"key": "order-17"}`,
+		want: outcome{state: "scheduled invoice"},
 	}, {
 		name: "count jobs", setup: failed,
 		call: func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {

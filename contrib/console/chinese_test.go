@@ -102,7 +102,7 @@ func TestBrowserFollowsItsLanguageAndTheSwitch(t *testing.T) {
 		b.resize(width, 1100)
 		for _, page := range [][2]string{
 			{"overview", "最新事件"}, {"lessons", "消费者卡住"}, {"topics", "创建主题"}, {"topics/orders", "修改设置"}, {"groups", "创建消费者组"},
-			{"groups/billing", "死信"}, {"messages/orders", "存储时间"}, {"scheduled", "先到期的在前"}, {"transactions", "未决的事务"},
+			{"groups/billing", "死信"}, {"groups/workers", "立即运行"}, {"messages/orders", "存储时间"}, {"scheduled", "先到期的在前"}, {"transactions", "未决的事务"},
 			{"brokers", "主节点"}, {"brokers/broker-a%2F0", "的设置"}, {"events", "主要事件"},
 		} {
 			b.eval(fmt.Sprintf("location.hash = %q", page[0]))

@@ -146,6 +146,8 @@ func New(cluster *pocketmq.Cluster, cfg Config) (*Console, error) {
 	change(c, "dead-letters/{id}/resend", c.resend)
 	change(c, "dead-letters/{id}/delete", c.resolving((*pocketmq.Admin).DeleteDeadLetters))
 	change(c, "dead-letters/{id}/resend-and-delete", c.resolving((*pocketmq.Admin).ResendAndDeleteDeadLetters))
+	change(c, "groups/{group}/jobs/run", c.changingJobs((*pocketmq.Admin).RunJobNow))
+	change(c, "groups/{group}/jobs/cancel", c.changingJobs((*pocketmq.Admin).CancelJob))
 	change(c, "groups/{group}/reset", c.reset)
 	change(c, "fast-forward", c.fastForward)
 	change(c, "brokers/{group}/{id}/delay", c.delayBroker)

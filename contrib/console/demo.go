@@ -21,6 +21,13 @@ const (
 	maxDemoConsumers = 12 // per group
 )
 
+// The demo's job queue.
+const (
+	jobsTopic    = "jobs"
+	workersGroup = "workers"
+	exportTime   = 30 * time.Second
+)
+
 // DemoConfig configures StartDemo. The fields are those of pocketmq.ClusterConfig.
 type DemoConfig struct {
 	Transport       pocketmq.Transport
@@ -30,14 +37,16 @@ type DemoConfig struct {
 
 // Demo is an ephemeral cluster with traffic, for learning. Two broker groups with failover
 // take 40 orders a second. The group billing keeps up with them and fails some. The group
-// shipping falls behind until it gets a second consumer. Its console also offers guided
-// lessons, each on an in-memory cluster of its own.
+// shipping falls behind until it gets a second consumer. The group workers reads with POP,
+// and has jobs in every state. Its console also offers guided lessons, each on an in-memory
+// cluster of its own.
 type Demo struct {
 	cluster *pocketmq.Cluster
 	events  Events
 	stop    context.CancelFunc
 	traffic sync.WaitGroup
 	lessons lessons
+	skip    chan struct{} // ends the running export; unbuffered, so that it ends no later one
 
 	mu        sync.Mutex                      // guards the fields below
 	consumers map[string][]*pocketmq.Consumer // by group, oldest first
@@ -46,7 +55,8 @@ type Demo struct {
 
 // StartDemo starts the cluster and its clients. ctx limits only the start.
 func StartDemo(ctx context.Context, cfg DemoConfig) (*Demo, error) {
-	d := &Demo{consumers: map[string][]*pocketmq.Consumer{"billing": nil, "shipping": nil}, started: make(map[string]int)}
+	d := &Demo{consumers: map[string][]*pocketmq.Consumer{"billing": nil, "shipping": nil, workersGroup: nil}, started: make(map[string]int)}
+	d.skip = make(chan struct{})
 	d.lessons.logger = cfg.Logger
 	shared := pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, Retention: time.Hour}
 	cluster := pocketmq.ClusterConfig{
@@ -63,7 +73,11 @@ func StartDemo(ctx context.Context, cfg DemoConfig) (*Demo, error) {
 	if d.cluster, err = pocketmq.StartCluster(ctx, cluster); err != nil {
 		return nil, err
 	}
-	for _, group := range []string{"billing", "billing", "shipping"} {
+	jobs := pocketmq.TopicConfig{Name: jobsTopic, ReadQueues: 2, MessageType: pocketmq.MessageTypePriority}
+	if err := d.cluster.Admin().CreateTopic(ctx, jobs); err != nil {
+		return nil, errors.Join(err, d.cluster.Close())
+	}
+	for _, group := range []string{"billing", "billing", "shipping", workersGroup} {
 		if _, err := d.addConsumer(ctx, group); err != nil {
 			return nil, errors.Join(err, d.cluster.Close())
 		}
@@ -75,6 +89,7 @@ func StartDemo(ctx context.Context, cfg DemoConfig) (*Demo, error) {
 	}
 	ctx, d.stop = context.WithCancel(context.WithoutCancel(ctx))
 	d.traffic.Go(func() { sendOrders(ctx, p) })
+	d.traffic.Go(func() { sendJobs(ctx, p) })
 	return d, nil
 }
 
@@ -126,14 +141,21 @@ func (d *Demo) addConsumer(ctx context.Context, group string) (clientID string, 
 	d.mu.Unlock()
 	switch {
 	case !known:
-		return "", refuse(http.StatusNotFound, "the demo has the groups billing and shipping, not %q", group)
+		return "", refuse(http.StatusNotFound, "the demo has the groups billing, shipping and workers, not %q", group)
 	case len(running) >= maxDemoConsumers:
 		return "", refuse(http.StatusConflict, "the demo runs at most %d consumers per group", maxDemoConsumers)
 	}
-	co, err := d.cluster.StartConsumer(ctx, pocketmq.ConsumerConfig{
+	cfg := pocketmq.ConsumerConfig{
 		Group: group, InstanceName: name, Subscriptions: map[string]pocketmq.Filter{"orders": {}}, Concurrency: 1, MaxReconsume: 1,
 		Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error { return handleOrder(ctx, group, msgs[0]) },
-	})
+	}
+	if group == workersGroup {
+		cfg.Subscriptions = map[string]pocketmq.Filter{jobsTopic: {}}
+		cfg.Pop = true
+		cfg.From = pocketmq.FromFirstOffset
+		cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error { return d.handleJob(ctx, msgs[0]) }
+	}
+	co, err := d.cluster.StartConsumer(ctx, cfg)
 	if err != nil {
 		return "", err
 	}
@@ -141,6 +163,62 @@ func (d *Demo) addConsumer(ctx context.Context, group string) (clientID string, 
 	defer d.mu.Unlock()
 	d.consumers[group] = append(d.consumers[group], co)
 	return co.ClientID(), nil
+}
+
+// sendJobs sends jobs that fail, then a slow one, and then some that wait for it. Like sendOrders, it ignores failures.
+// A steady backlog would delay each step of a fast-forward.
+func sendJobs(ctx context.Context, p *pocketmq.Producer) {
+	for n := 1; ; n++ {
+		for _, job := range []struct {
+			tag          string
+			priority     int
+			delay, pause time.Duration // the pause follows the send
+		}{
+			{tag: "reminder", delay: 10 * time.Minute},
+			{tag: "webhook", priority: 1},
+			{tag: "refund", priority: 1, pause: 3 * time.Second},
+			{tag: "export", pause: time.Second},
+			{tag: "invoice"},
+			{tag: "receipt", pause: exportTime},
+		} {
+			m := &pocketmq.Message{
+				Topic: jobsTopic, Tag: job.tag, Keys: []string{fmt.Sprint("order-", n)}, Body: fmt.Append(nil, n), Priority: job.priority, Delay: job.delay,
+			}
+			_ = p.SendAsync(ctx, m, func(*pocketmq.SendResult, error) {})
+			select {
+			case <-time.After(job.pause):
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// handleJob fails a webhook once, and makes a dead letter of a refund. It accepts a resent one.
+func (d *Demo) handleJob(ctx context.Context, m *pocketmq.MessageExt) error {
+	switch {
+	case m.Tag == "webhook" && m.ReconsumeTimes == 0:
+		return pocketmq.RetryIn(errors.New("503 Service Unavailable"), time.Minute)
+	case m.Tag == "refund" && m.ReconsumeTimes < 2:
+		return pocketmq.RetryIn(errors.New("the account is closed"), time.Second)
+	case m.Tag != "export":
+		return nil
+	}
+	select {
+	case <-time.After(exportTime):
+	case <-d.skip:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return nil
+}
+
+// finishExport ends the running export, if there is one. A fast-forward would wait for it at several steps.
+func (d *Demo) finishExport() {
+	select {
+	case d.skip <- struct{}{}:
+	default:
+	}
 }
 
 // handleOrder makes a dead letter of a declined order in billing. It accepts a resent one.

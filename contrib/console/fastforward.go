@@ -24,6 +24,9 @@ func (c *Console) fastForward(ctx context.Context, _ *http.Request, q durationRe
 	if err != nil {
 		return resp, err
 	}
+	if c.cfg.Demo != nil {
+		c.cfg.Demo.finishExport()
+	}
 	stalled, err := c.cluster.FastForwardAndReport(ctx, d)
 	var warnings []string
 	for _, s := range stalled {

@@ -50,6 +50,8 @@ func TestBrowserOperatesTheDemo(t *testing.T) {
 
 	b.click("nav", "Groups")
 	b.click("#view", "billing")
+	b.see(".counts", "Fetched")
+	b.see("[data-key=jobs]", "This group pulls")
 	b.see("#view", "was declined")
 	b.click("#view", "Resend")
 	b.see("#notice", "Resent the message to billing")

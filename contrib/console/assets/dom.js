@@ -125,6 +125,10 @@ export const warning = text => text && el('p', {class: 'banner bad'}, text);
 /** @param {{broker: string, queue: number}} q */
 export const queueName = q => `${q.broker}:${q.queue < 0 ? 'lite' : q.queue}`;
 
+/** @type {(s: import('./console.js').State, label: string, name: string) => Element} */
+export const filterField = (s, label, name) => el('label', {}, label,
+  el('input', {'data-input': name, type: 'search', value: s.inputs[name] ?? '', autocomplete: 'off'}));
+
 /**
  * @typedef {object} Action
  * @property {string} done the notice after it

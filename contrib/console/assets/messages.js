@@ -1,7 +1,7 @@
 // Pages of messages. An open message shows its whole body, and what each consumer group has done with it.
 
 import {cached, call} from './api.js';
-import {badge, count, el, link, moment, queueName, reason, table, warning} from './dom.js';
+import {action, badge, count, el, link, moment, queueName, reason, table, warning} from './dom.js';
 import {tr} from './language.js';
 import {indented} from './text.js';
 
@@ -80,7 +80,7 @@ async function trace(m) {
 }
 
 /** @type {(s: State, m: Schemas['Message'], withGroups: boolean) => Promise<Element>} */
-async function details(s, m, withGroups) {
+export async function details(s, m, withGroups) {
   const facts = [['ID', m.id], [tr('Offset ID'), m.offsetId], [tr('Topic'), m.topic], [tr('Sharding key'), m.shardingKey], [tr('Retries'), m.retries],
     [tr('Size'), tr('{0} bytes', count(m.bodySize))]].filter(([, value]) => value);
   return el('details', {'data-opens': m.offsetId}, el('summary', {class: 'text'}, preview(bodyOf(m)) || tr('(empty)')),
@@ -122,26 +122,15 @@ export async function messageList(s, {path, empty, search = false, heads = [], c
 }
 
 /**
- * A group's counts, and its first jobs of each state. Dead letters have their own list.
- * @type {(s: State, groupPath: string) => Promise<Child>}
+ * The buttons of a dead letter.
+ * @type {(s: State, group: string, m: Schemas['Message']) => Child}
  */
-export async function jobTables(s, groupPath) {
-  const names = {waiting: tr('Waiting'), running: tr('Running'), retrying: tr('Retrying'), scheduled: tr('Scheduled'), dead: tr('Dead letters')};
-  /** @type {(...children: Child[]) => Element} */
-  const section = (...children) => el('div', {'data-key': 'jobs'}, el('h2', {}, tr('Jobs')), children);
-  try {
-    /** @type {Schemas['JobList']} */
-    const {counts, jobs, warning: problem} = await cached(`${groupPath}/jobs?limit=10`, 3000);
-    const live = jobs.filter(m => m.state !== 'dead');
-    const rows = await Promise.all(live.map(async m => [m.state && names[m.state], moment(m.storeTime), await details(s, m, false),
-      m.retries ?? 0, m.due && moment(m.due), m.lastError && el('span', {class: 'text'}, m.lastError)]));
-    const heads = [tr('State'), tr('Stored'), tr('Body'), tr('Retries'), tr('Due'), tr('Last error')];
-    return section(warning(problem), table(Object.values(names), [[counts.waiting, counts.running, counts.retrying, counts.scheduled, counts.dead]], ''),
-      rows.length > 0 && table(heads, rows, '', live.map(m => `${m.state ?? ''} ${m.offsetId}`)));
-  } catch (e) {
-    return section(el('p', {class: 'muted'}, reason(e)));
-  }
-}
+export const deadLetterActions = (s, group, m) => [
+  action(s, tr('Resend'), `dead-letters/${m.offsetId}/resend`, {done: tr('Resent the message to {0}.', group)}),
+  action(s, tr('Resend and delete'), `dead-letters/${m.offsetId}/resend-and-delete`,
+    {done: tr('Resent the message to {0}, and deleted its dead letter.', group)}),
+  action(s, tr('Delete'), `dead-letters/${m.offsetId}/delete`, {question: tr('Delete this dead letter?'), done: tr('Deleted the dead letter.')}),
+];
 
 /**
  * Buttons that set an input to the previous or the next page. They stay focusable at either end.

@@ -285,13 +285,36 @@ paths:
   /api/groups/{group}/jobs:
     get:
       operationId: jobs
-      summary: Count the messages that a group has not consumed, and list the first of one state or of each.
+      summary: Count the messages that a group has not consumed, and list the first of a key, of one state or of each state.
       parameters:
         - $ref: "#/components/parameters/group"
         - {name: state, in: query, schema: {$ref: "#/components/schemas/JobState"}}
+        - {name: key, in: query, schema: {type: string}, description: A key or a message ID. It excludes state. The counts remain those of the group.}
         - $ref: "#/components/parameters/limit"
       responses:
         "200": {$ref: "#/components/responses/JobList"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/jobs/run:
+    post:
+      operationId: runJobs
+      summary: Make retrying and scheduled jobs due now.
+      description: The status is 404 if no job is found. If one job is refused, the others are still changed.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/JobRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/jobs/cancel:
+    post:
+      operationId: cancelJobs
+      summary: Give up waiting, retrying and scheduled jobs. They leave no dead letter.
+      description: The status is 404 if no job is found. If one job is refused, the others are still changed.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/JobRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
         default: {$ref: "#/components/responses/Error"}
   /api/groups/{group}/lite-lag:
     get:
@@ -803,6 +826,12 @@ components:
       properties:
         counts: {$ref: "#/components/schemas/JobCounts"}
         jobs: {type: array, items: {$ref: "#/components/schemas/Message"}}
+    JobRequest:
+      type: object
+      description: Has one of its fields.
+      properties:
+        key: {type: string, description: Selects all jobs with this key or message ID.}
+        id: {type: string, description: Selects only the job with this message ID.}
     JobCounts:
       type: object
       required: [waiting, running, retrying, scheduled, dead]

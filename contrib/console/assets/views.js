@@ -3,11 +3,12 @@
 
 import {cached, call} from './api.js';
 import {chart} from './charts.js';
-import {action, byteSize, count, el, link, moment, noNumber, queueName, reason, table, warning} from './dom.js';
+import {action, byteSize, count, el, filterField, link, moment, noNumber, queueName, reason, table, warning} from './dom.js';
 import {eventList, eventsPage} from './events.js';
+import {jobsView} from './jobs.js';
 import {tr} from './language.js';
 import {lessonsPage} from './lessons.js';
-import {jobTables, messageList, pager, wholeBody} from './messages.js';
+import {deadLetterActions, messageList, pager, wholeBody} from './messages.js';
 import {ownership, picture, roleOf, stateOf} from './picture.js';
 import {brief, groupForms, newGroup, newTopic, topicForms, yesNo} from './settings.js';
 
@@ -20,10 +21,6 @@ const escape = encodeURIComponent;
 const heading = text => el('h2', {}, text);
 /** @type {(group: Schemas['GroupSummary'], n: number) => number | null} */
 const known = (group, n) => (group.lagUnknown ? null : n);
-
-/** @type {(s: State, label: string, name: string) => Element} */
-const filterField = (s, label, name) => el('label', {}, label,
-  el('input', {'data-input': name, type: 'search', value: s.inputs[name] ?? '', autocomplete: 'off'}));
 
 const pageRows = 50, settingsMaxAgeMs = 5000;
 
@@ -175,25 +172,22 @@ export const pages = {
     });
     const dead = await messageList(s, {
       path: `${path}/dead-letters?tag=${escape(tag)}`, empty: tr('None.'), heads: [tr('Last error'), ''],
-      cells: m => [m.lastError && el('span', {class: 'text'}, m.lastError), el('span', {class: 'actions'},
-        action(s, tr('Resend'), `dead-letters/${m.offsetId}/resend`, {done: tr('Resent the message to {0}.', name)}),
-        action(s, tr('Resend and delete'), `dead-letters/${m.offsetId}/resend-and-delete`,
-          {done: tr('Resent the message to {0}, and deleted its dead letter.', name)}),
-        action(s, tr('Delete'), `dead-letters/${m.offsetId}/delete`, {question: tr('Delete this dead letter?'), done: tr('Deleted the dead letter.')}))],
+      cells: m => [m.lastError && el('span', {class: 'text'}, m.lastError), el('span', {class: 'actions'}, deadLetterActions(s, name, m))],
     }).catch((/** @type {unknown} */ e) => (g ? warning(reason(e)) : el('p', {class: 'muted'}, tr('None.'))));
     return [
       heading(name),
-      el('div', {}, g ? [
-        ownership(s, g), el('div', {class: 'charts'}, groupCharts(s, other => other === name)),
+      g ? await jobsView(s, g) : null,
+      el('div', {'data-key': 'consumers'}, g ? [
+        heading(tr('Consumers and queues')), ownership(s, g), el('div', {class: 'charts'}, groupCharts(s, other => other === name)),
         table([tr('Topic'), tr('Queue'), tr('Owner'), tr('Committed'), tr('Next offset'), tr('Lag')],
           g.queues.map(q => [q.topic, queueName(q), q.owners.join(', '), q.committed < 0 ? noNumber : q.committed, q.maxOffset, q.lag]), tr('No queues.')),
       ] : el('p', {class: 'muted'}, tr('It has no members and no offsets.'))),
-      g ? await jobTables(s, path) : null,
       settings?.lite && await liteTable(name, settings.lite), await subscriptionTable(s, name), keptTable(s, k => k.group === name),
-      settings && el('p', {class: 'muted', 'data-key': 'settings'}, [!settings.consume && tr('May not consume'), settings.fifo && tr('FIFO'),
+      settings && el('div', {'data-key': 'settings'}, heading(tr('Settings')), el('p', {class: 'muted'}, [
+        !settings.consume && tr('May not consume'), settings.fifo && tr('FIFO'),
         tr('Up to {0} retries, unless a consumer sets its own limit', count(settings.maxRetries)),
         settings.exponential && tr('Exponential retry delays'),
-          settings.retryDelays && tr('Retry delays {0}', settings.retryDelays.map(brief).join(' '))].filter(Boolean).join(' · ')),
+        settings.retryDelays && tr('Retry delays {0}', settings.retryDelays.map(brief).join(' '))].filter(Boolean).join(' · '))),
       heading(tr('Dead letters')), el('div', {class: 'row filters', 'data-key': 'filter'}, filterField(s, tr('Tag'), `tag ${name}`)),
         el('div', {'data-key': 'dead'}, dead),
       s.now.allowChanges && groupForms(settings),
