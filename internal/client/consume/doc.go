@@ -48,6 +48,8 @@
 //   - A message that hangs keeps one worker, or two if its handler ignores the context.
 //   - An orderly queue on pulls is not taken again while its old handler runs. Other queues are, so a
 //     slow handler does not stop them. A queue that is taken again queries its offset and keeps no earlier state.
+//   - A reset past all messages of an orderly call ends the wait for that call, here and in the next
+//     point. After any other reset the queue waits for it.
 //   - A reassigned orderly queue is committed after its handler has returned, and only then
 //     unlocked. If Close gives up on the handler, the lock is left to expire.
 //   - A broker that has missed a new version of a subscription refuses the pull, and is sent

@@ -14,6 +14,27 @@ import (
 // in place and are redelivered first, after OrderlySuspend or the handler's RetryIn. Meanwhile their
 // queue waits. Java: ConsumeMessageOrderlyService.
 
+// orderlyCall is the handler call that a pulled orderly queue waits for. It is zero without one.
+type orderlyCall struct {
+	worker     *worker
+	lastOffset int64
+}
+
+// busyLocked reports whether h has a handler call that no reset has passed.
+func (h *heldQueue) busyLocked() bool { return h.running > h.skippedCalls }
+
+// skipCallLocked stops waiting for the running call, if a reset to offset passes all its messages.
+// After any other reset, the next call could have one of the same messages.
+func (h *heldQueue) skipCallLocked(offset int64) {
+	w := h.call.worker
+	if w == nil || offset <= h.call.lastOffset {
+		return
+	}
+	w.skipped = true
+	h.skippedCalls++
+	h.call = orderlyCall{}
+}
+
 // failInOrder is fail for an orderly queue. The failed messages stay in place, except those that
 // get no further attempt. Java: processConsumeResult, checkReconsumeTimes.
 func (w *worker) failInOrder(err error) {
@@ -41,7 +62,10 @@ func (w *worker) failInOrder(err error) {
 		}
 		wp.stats.counters.Failed += int64(max(len(left)-v.untried, 0))
 	}
-	w.claimed, h.lastFailure = left, err
+	w.claimed = left
+	if !w.skipped {
+		h.lastFailure = err
+	}
 	if !cancelled && len(left) > 0 && !left[0].dead {
 		h.wait = orderlyWait{due: v.due, unsaved: !v.due.IsZero() && wp.cfg.Model == protocol.Clustering}
 	}
@@ -68,7 +92,9 @@ func (w *worker) failInOrder(err error) {
 	continuesAtOnce := v.untried > 0 && len(w.claimed) > 0 && !w.claimed[0].dead
 	if continuesAtOnce {
 		wp.table.mu.Lock()
-		h.pq.back()
+		if !w.skipped { // otherwise the taken messages are those of a later call
+			h.pq.back()
+		}
 		wp.table.mu.Unlock()
 	}
 	w.suspend(!cancelled && !continuesAtOnce)
@@ -150,7 +176,7 @@ func (w *worker) suspend(again bool) {
 	wp := w.pool
 	sooner := false
 	wp.table.mu.Lock()
-	if again && len(w.claimed) > 0 {
+	if again && len(w.claimed) > 0 && !w.skipped {
 		sooner = wp.redelivery.suspendLocked(w.h, time.Now())
 	}
 	w.releaseLocked()

@@ -81,6 +81,8 @@ type heldQueue struct {
 	outcomes       waitingOutcomes
 	flow
 	running        int           // handler calls
+	skippedCalls   int           // those of running that a reset has passed
+	call           orderlyCall   // the running one that a reset may pass
 	handlersDone   chan struct{} // closed when running reaches 0; nil without a waiter
 	reassigned     bool          // assigned again while draining: rebalance after the last handler
 	commitAccepted bool          // a broker has accepted a commit
@@ -202,7 +204,7 @@ func (qt *queueTable) blockedLocked(q message.Queue) bool {
 
 // claimableLocked reports whether a handler may be called with messages of h now.
 func (qt *queueTable) claimableLocked(h *heldQueue) bool {
-	return !qt.cfg.Orderly || h.running == 0 && !h.suspended && !h.revoked
+	return !qt.cfg.Orderly || !h.busyLocked() && !h.suspended && !h.revoked
 }
 
 // offerLocked lists h if it has messages that may be delivered now.

@@ -154,14 +154,14 @@ func (rb *rebalancer) drop(queues []message.Queue, stuck bool) []failedCommit {
 		rb.table.unholdLocked(q)
 		rb.table.leaving[h] = true
 		dropped = append(dropped, h)
-		if h.running > 0 && rb.locks.enabled {
+		if h.busyLocked() && rb.locks.enabled {
 			rb.revokeLocked(h)
 			continue
 		}
 		rb.commits.dropLocked(h)
 		rb.redelivery.forgetLocked(h)
 		keepsOrder := rb.cfg.Orderly && h.pop == nil // the broker keeps that of a popped queue
-		if h.running > 0 && keepsOrder {
+		if h.busyLocked() && keepsOrder {
 			rb.table.draining[q] = h
 		}
 	}
@@ -198,7 +198,7 @@ func (rb *rebalancer) releaseRevoked(ctx context.Context) {
 	var queues []*heldQueue
 	rb.table.mu.Lock()
 	for h := range rb.table.leaving {
-		if h.revoked && h.running == 0 {
+		if h.revoked && !h.busyLocked() {
 			rb.commits.dropLocked(h)
 			queues = append(queues, h)
 		}

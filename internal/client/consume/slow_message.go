@@ -25,6 +25,7 @@ func (h *heldQueue) resetLocked(offset int64) (freed int64) {
 	if h.report == reported {
 		h.report = reportOutdated
 	}
+	h.skipCallLocked(offset)
 	return h.pq.reset(offset)
 }
 

@@ -177,7 +177,7 @@ func (r *run) leave(ctx context.Context) []failedCommit {
 		queues = append(queues, h)
 	}
 	for _, h := range queues {
-		if h.running == 0 {
+		if !h.busyLocked() {
 			free = append(free, h.queue)
 		}
 	}

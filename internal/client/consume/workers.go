@@ -23,7 +23,7 @@ var errGoexit = errors.New("the handler ended its goroutine (runtime.Goexit)")
 //
 // Invariant: a message is claimed only when a worker is free for it, so none waits for a slow
 // handler. So is a popped one, except in the window of prefetch. An orderly queue has at most one
-// handler call at a time.
+// handler call at a time, apart from those that a reset has passed.
 type workerPool struct {
 	shared
 	flow       *flowControl
@@ -50,6 +50,7 @@ type worker struct {
 	claimedAt time.Time
 	watch     callWatch
 	inHandler bool
+	skipped   bool   // a reset has passed the claim, so h continues without it. Guarded by queueTable.mu
 	task      func() // instead of claimed: a pop, or the delivery of popped messages
 	refilled  bool   // it has last passed over popped messages, which it never does twice in a row
 
@@ -140,6 +141,9 @@ func (w *worker) next(now time.Time) bool {
 				}
 				w.watchLocked(now.Add(wp.cfg.ConsumeTimeout))
 			}
+			if wp.cfg.Orderly {
+				h.call = orderlyCall{worker: w, lastOffset: w.claimed[len(w.claimed)-1].offset}
+			}
 			h.running++
 			h.lastDelivery = now
 			wp.tasks.handlers++
@@ -179,12 +183,18 @@ func (w *worker) releaseLocked() {
 	clear(w.claimed)
 	w.claimed, w.h = w.claimed[:0], nil
 	h.running--
+	if w.skipped {
+		w.skipped = false
+		h.skippedCalls--
+	} else {
+		h.call = orderlyCall{}
+	}
 	wp.tasks.handlers--
 	w.wake = wp.flow.roomLocked(w.wake, h)
 	if h.handlersDone != nil && h.running == 0 {
 		w.handlersDone, h.handlersDone = h.handlersDone, nil
 	}
-	if h.pq.gone && h.running == 0 && wp.table.draining[h.queue] == h {
+	if h.pq.gone && !h.busyLocked() && wp.table.draining[h.queue] == h {
 		delete(wp.table.draining, h.queue)
 		if h.reassigned {
 			w.rebalance = true
