@@ -247,6 +247,7 @@ type ConsumerConfig struct {
 	// its worker, and its result is ignored. Until it returns, this consumer's calls for the retries of
 	// that message have a context that ends at ConsumeTimeout. The consumer warns while every worker is
 	// overdue. For long jobs also set Pop: with pulls, one stops its queue at MaxSpan.
+	// With Orderly or LiteTopics, a longer call only causes a warning.
 	ConsumeTimeout time.Duration
 	CloseTimeout   time.Duration // Close waits this long for handlers [10 s] (awaitTerminationMillisWhenShutdown; 0)
 

@@ -71,8 +71,9 @@
 // The taskGroup counts these, and Shutdown and Close wait for them:
 //
 //   - The rebalance, commit, retry and failureLog loops, which exit at halt.
-//   - In a clustering group, the lock loop of an orderly consumer or else the loop for
-//     ConsumeTimeout. The lock loop outlives halt until the last handler has returned.
+//   - The loop for ConsumeTimeout, in a clustering group or an orderly consumer.
+//   - The lock loop of an orderly consumer in a clustering group. It outlives halt until the last
+//     handler has returned.
 //   - One loop per held queue, and a second goroutine while it pulls from a slave in place of the master.
 //   - Concurrency workers, and one goroutine per ConsumeDirectly. Each exits when its handler has
 //     returned after halt.

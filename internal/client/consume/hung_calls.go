@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -12,7 +13,7 @@ import (
 
 // A call that exceeds ConsumeTimeout keeps its worker, because it may be a long job and Concurrency
 // is a limit. Its message is retried meanwhile. Those retries get a deadline, or they would take
-// one worker after the other.
+// one worker after the other. An ordered call is only logged.
 
 // cancelGrace is how long a handler has to return after its deadline, before it counts as overdue.
 const cancelGrace = time.Second
@@ -29,7 +30,7 @@ const (
 // callWatch is what ConsumeTimeout needs of a worker's claim. Guarded by queueTable.mu.
 type callWatch struct {
 	kind     callKind
-	deadline time.Time // zero without a claim, or without a limit
+	deadline time.Time // zero without a claim or a limit, and once an ordered call is logged or skipped
 	records  [][]byte  // read-only
 	overdue  []string  // the IDs of records, once the call is overdue
 }
@@ -50,9 +51,10 @@ func idOf(record message.View) string {
 	return message.OffsetMsgID(record.StoreHost(), record.Position())
 }
 
-// limitsCalls reports whether the workers' calls can be overdue.
-func (c *Config) limitsCalls() bool {
-	return c.timesOut() && !c.Polled && c.Model == protocol.Clustering
+// watchesCalls reports whether the workers' calls can be overdue.
+func (c *Config) watchesCalls() bool {
+	hasConsequence := c.Orderly || c.Model == protocol.Clustering // a warning, or a retry
+	return c.ConsumeTimeout > 0 && !c.Polled && hasConsequence
 }
 
 // watchLocked begins to watch a claim whose records are in w.watch, and decides its kind. A message
@@ -139,6 +141,10 @@ func (wp *workerPool) overdueLoop() {
 			return
 		}
 		now := time.Now()
+		if wp.cfg.Orderly {
+			timer.Reset(wp.logOverdueInOrder(now))
+			continue
+		}
 		nextCall := wp.noteOverdue(now)
 		nextMessage := wp.redelivery.endOverdue(now)
 		timer.Reset(min(nextCall, nextMessage.Sub(now)))
@@ -187,4 +193,46 @@ func (w *worker) markOverdueLocked() {
 		w.pool.overdue[id].calls++
 		w.watch.overdue = append(w.watch.overdue, id)
 	}
+}
+
+// logOverdueInOrder warns once of each overdue call of an orderly consumer. It returns the time until
+// another can be overdue.
+func (wp *workerPool) logOverdueInOrder(now time.Time) (next time.Duration) {
+	next = wp.cfg.ConsumeTimeout
+	var calls [][]any
+	wp.table.mu.Lock()
+	for w := range wp.workers {
+		switch left := w.watch.deadline.Sub(now); {
+		case w.watch.deadline.IsZero():
+		case left > 0:
+			next = min(next, left)
+		default:
+			w.watch.deadline = time.Time{}
+			calls = append(calls, w.describeCallLocked())
+		}
+	}
+	wp.table.mu.Unlock()
+	skip := "Admin.SetOffset to lastOffset+1"
+	if wp.cfg.LiteTopics {
+		skip = "Admin.SetOffset past its running job in Admin.Jobs"
+	}
+	for _, attrs := range calls {
+		wp.log.Warn("an ordered call has exceeded ConsumeTimeout, and later messages wait for it: if it hangs, restart the consumer or skip it with "+
+			skip+", and give the handler's context a timeout; for long jobs, raise ConsumeTimeout", attrs...)
+	}
+	return next
+}
+
+// describeCallLocked returns the log attributes of a watched call. A popped h may stand for several queues.
+func (w *worker) describeCallLocked() []any {
+	records := w.watch.records
+	first := message.View(records[0])
+	last := message.View(records[len(records)-1])
+	queue := message.Queue{Topic: string(first.Topic()), BrokerName: w.h.queue.BrokerName, QueueID: int(first.QueueID())}
+	attrs := []any{"queue", queue, "offset", first.QueueOffset(), "lastOffset", last.QueueOffset(), "timeout", w.pool.cfg.ConsumeTimeout}
+	if w.pool.cfg.LiteTopics {
+		name, _ := message.PropertyBytes(first.Properties(), lite.Property)
+		attrs = append(attrs, "liteTopic", string(name))
+	}
+	return attrs
 }

@@ -31,6 +31,7 @@ func (h *heldQueue) skipCallLocked(offset int64) {
 		return
 	}
 	w.skipped = true
+	w.watch.deadline = time.Time{}
 	h.skippedCalls++
 	h.call = orderlyCall{}
 }

@@ -11,8 +11,8 @@ const lateLevel = 3
 
 var errOverdue = errors.New("the handler did not return within ConsumeTimeout")
 
-// timesOut reports whether ConsumeTimeout limits the handlers.
-func (c *Config) timesOut() bool { return !c.Orderly && c.ConsumeTimeout > 0 }
+// popCallTimeout returns how long an unordered call may have popped messages.
+func (c *Config) popCallTimeout() time.Duration { return max(c.ConsumeTimeout, c.Invisible) }
 
 // explainTimeout warns at the first handler that is overdue.
 func (re *redelivery) explainTimeout() {

@@ -102,12 +102,16 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 			}
 		}
 	}
-	if wp.cfg.timesOut() {
-		b.overdue = now.Add(max(wp.cfg.ConsumeTimeout, wp.cfg.Invisible))
+	if wp.cfg.watchesCalls() {
+		deadline := now.Add(wp.cfg.ConsumeTimeout)
+		if !wp.cfg.Orderly {
+			deadline = now.Add(wp.cfg.popCallTimeout())
+			b.overdue = deadline
+		}
 		for i := range b.msgs {
 			w.watch.records = append(w.watch.records, b.msgs[i].record)
 		}
-		w.watchLocked(b.overdue)
+		w.watchLocked(deadline)
 	}
 	w.h, w.claimedAt, b.h.lastDelivery = b.h, now, now
 	b.h.running++

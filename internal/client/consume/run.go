@@ -94,7 +94,7 @@ func (r *run) activate(joined outcome) {
 		r.tasks.spawn(r.workers.work)
 	}
 	r.tasks.spawn(r.redelivery.retryLoop)
-	if r.cfg.limitsCalls() {
+	if r.cfg.watchesCalls() {
 		r.tasks.spawn(r.workers.overdueLoop)
 	}
 	r.tasks.spawn(r.commits.loop)

@@ -135,7 +135,7 @@ func (w *worker) next(now time.Time) bool {
 				continue
 			}
 			w.h, w.claimedAt = h, now
-			if wp.cfg.limitsCalls() {
+			if wp.cfg.watchesCalls() {
 				for i := range w.claimed {
 					w.watch.records = append(w.watch.records, w.claimed[i].data)
 				}
