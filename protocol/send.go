@@ -99,4 +99,7 @@ func (q *ConsumerSendMsgBackRequest) Info() Info {
 }
 
 // ConsumerSendMsgBackResponse acknowledges a message that is stored again.
-type ConsumerSendMsgBackResponse struct{}
+type ConsumerSendMsgBackResponse struct {
+	// DeadLetter reports that the copy is a dead letter. RocketMQ never sets it.
+	DeadLetter bool
+}

@@ -28,7 +28,10 @@ func sendCommands() []codec {
 				} else {
 					b.f.putMaxReconsume("maxReconsumeTimes", q.MaxReconsumeTimes)
 				}
-			}, nil),
+			},
+			func(b *binder, r *protocol.ConsumerSendMsgBackResponse) {
+				b.bool("deadLetter", &r.DeadLetter, omitZero)
+			}),
 
 		// Java: RecallMessageRequestHeader.
 		define(spec{to: toBroker, traits: lasting},

@@ -192,7 +192,7 @@ func examplesOf() []example {
 		exchange(protocol.ViewMessageRequest{Position: 5}, protocol.ViewMessageResponse{Record: records[0]}),
 		exchange(protocol.GetTopicStatsRequest{Topic: "T"}, protocol.GetTopicStatsResponse{Rate: 2.5, Queues: []protocol.QueueStats{{MinOffset: 1, MaxOffset: 2, LastStoreTime: at}, {MinOffset: 3, MaxOffset: 3}}}),
 		exchange(protocol.CreateTopicRequest{Config: changed, Template: "TBW102"}, protocol.CreateTopicResponse{}),
-		exchange(protocol.ConsumerSendMsgBackRequest{Group: "G", Position: 1024, DelayLevel: -1, MsgID: "M", Topic: "T", MaxReconsumeTimes: &max, UnitMode: true, LastError: "bad order", Delay: time.Minute, Attempts: 3}, protocol.ConsumerSendMsgBackResponse{}),
+		exchange(protocol.ConsumerSendMsgBackRequest{Group: "G", Position: 1024, DelayLevel: -1, MsgID: "M", Topic: "T", MaxReconsumeTimes: &max, UnitMode: true, LastError: "bad order", Delay: time.Minute, Attempts: 3}, protocol.ConsumerSendMsgBackResponse{DeadLetter: true}),
 		exchange(protocol.LockQueuesRequest{Group: "G", ClientID: "id", Queues: queues}, protocol.LockQueuesResponse{Locked: queues[:1]}),
 		exchange(protocol.UnlockQueuesRequest{Group: "G", ClientID: "id", Queues: queues, Oneway: true}, protocol.UnlockQueuesResponse{}),
 		exchange(protocol.ResetOffsetRequest{Group: "G", Topic: "T", QueueID: 1, Time: at, Offset: &offset, BackwardOnly: true}, protocol.ResetOffsetResponse{Offsets: map[int]int64{0: 5, 3: 6}}),

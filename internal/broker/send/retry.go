@@ -109,7 +109,7 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	}
 	h.Stats.Stored(at.StoreTime, topic, stats.Normal, 1, bytes)
 	h.countSentBack(at.StoreTime, q.Group, rec.Properties, dead)
-	return &protocol.ConsumerSendMsgBackResponse{}, nil
+	return &protocol.ConsumerSendMsgBackResponse{DeadLetter: dead}, nil
 }
 
 // hasFailed reports whether a handler got the message of a send-back.

@@ -215,7 +215,7 @@ func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, v 
 	if client.IsBatchItem(t.data) { // a send-back would repeat the whole batch
 		return re.sendToRetry(ctx, "", nil, re.fallbackFor(t, v, cause))
 	}
-	first := re.requestSendBack(ctx, q.BrokerName, t, v, reasonOf(cause))
+	first := re.requestSendBack(ctx, q, t, v, cause)
 	if first == nil || ctx.Err() != nil {
 		return first
 	}
@@ -234,9 +234,22 @@ func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, v 
 	return fmt.Errorf("send-back: %w; send to the retry topic: %w", first, second)
 }
 
-// requestSendBack sends the send-back request to the master that has the message.
-func (re *redelivery) requestSendBack(ctx context.Context, broker string, t taken, v verdict, reason string) error {
-	return re.brokers.callMaster(ctx, broker, sendBackTimeout, sendOnly(re.sendBackRequest(t, v, reason)))
+// requestSendBack sends the send-back request to the master that has the message. It logs a dead
+// letter that the warning of the failure has not announced.
+func (re *redelivery) requestSendBack(ctx context.Context, q message.Queue, t taken, v verdict, cause error) error {
+	req := re.sendBackRequest(t, v, reasonOf(cause))
+	attempt := t.retries(q) + 1
+	timedOut := errors.Is(cause, errOverdue)
+	announced := v.dead || re.cfg.MaxReconsume != GroupMaximum && !timedOut
+	return re.brokers.callMaster(ctx, q.BrokerName, sendBackTimeout, func(ctx context.Context, conn protocol.Conn) error {
+		resp, err := protocol.Call(ctx, conn, req)
+		isDead := err == nil && resp != nil && resp.DeadLetter
+		if isDead && !announced {
+			re.failures.Warn("a failed message has no retries left and is now a dead letter",
+				"queue", q, "offset", t.offset, "attempt", attempt, "deadLetter", true, "error", cause)
+		}
+		return err
+	})
 }
 
 func (re *redelivery) sendBackRequest(t taken, v verdict, reason string) *protocol.ConsumerSendMsgBackRequest {
