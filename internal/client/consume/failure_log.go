@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 const (
@@ -63,6 +64,28 @@ func (fl *failureLog) Warn(msg string, args ...any) { fl.add(slog.LevelWarn, msg
 
 // Error is Warn at the error level.
 func (fl *failureLog) Error(msg string, args ...any) { fl.add(slog.LevelError, msg, args) }
+
+// failedMessages counts the messages of a failed call that have the same outcome, and describes the first.
+type failedMessages struct {
+	count   int
+	offset  int64
+	retries int // before this call
+}
+
+func (f *failedMessages) add(offset int64, retries int) {
+	if f.count == 0 {
+		f.offset = offset
+		f.retries = retries
+	}
+	f.count++
+}
+
+// warnFailed logs f unless it is empty.
+func (fl *failureLog) warnFailed(msg string, q message.Queue, f failedMessages, outcome slog.Attr, err error) {
+	if f.count > 0 {
+		fl.Warn(msg, "queue", q, "offset", f.offset, "messages", f.count, "attempt", f.retries+1, outcome, "error", err)
+	}
+}
 
 func (fl *failureLog) add(level slog.Level, msg string, args []any) {
 	if fl.holdBack(keyOf(level, msg, args), args) {

@@ -156,6 +156,7 @@ func (wp *workerPool) overdueLoop() {
 func (wp *workerPool) noteOverdue(now time.Time) (next time.Duration) {
 	next = wp.cfg.ConsumeTimeout
 	overdue := 0
+	var timeout time.Duration // the longest that has applied
 	wp.table.mu.Lock()
 	for w := range wp.workers {
 		watch := &w.watch
@@ -169,6 +170,7 @@ func (wp *workerPool) noteOverdue(now time.Time) (next time.Duration) {
 			next = min(next, left)
 		default:
 			overdue++
+			timeout = max(timeout, watch.deadline.Sub(w.claimedAt))
 			w.markOverdueLocked()
 		}
 	}
@@ -176,7 +178,7 @@ func (wp *workerPool) noteOverdue(now time.Time) (next time.Duration) {
 	if overdue == wp.cfg.Concurrency {
 		wp.log.Warn("every worker is in a call that has exceeded ConsumeTimeout, so this consumer handles no messages: "+
 			"if the calls hang, restart it and give the handler's context a timeout; for long jobs, raise ConsumeTimeout",
-			"workers", overdue, "timeout", wp.cfg.ConsumeTimeout, risk.Stalled())
+			"workers", overdue, "timeout", timeout, risk.Stalled())
 	}
 	return next
 }

@@ -15,11 +15,11 @@ var errOverdue = errors.New("the handler did not return within ConsumeTimeout")
 func (c *Config) popCallTimeout() time.Duration { return max(c.ConsumeTimeout, c.Invisible) }
 
 // explainTimeout warns at the first handler that is overdue.
-func (re *redelivery) explainTimeout() {
+func (re *redelivery) explainTimeout(timeout time.Duration) {
 	if !re.timedOut.Swap(true) {
 		re.log.Warn("a message is redelivered while its handler still runs: for long jobs, raise ConsumeTimeout or set it to -1; "+
 			"if the call hangs, give its context a timeout in the handler",
-			"timeout", re.cfg.ConsumeTimeout)
+			"timeout", timeout)
 	}
 }
 
@@ -60,7 +60,7 @@ func (re *redelivery) endOverdue(now time.Time) (next time.Time) {
 		re.spawnSenders(broker, n)
 	}
 	for _, o := range found {
-		re.explainTimeout()
+		re.explainTimeout(re.cfg.ConsumeTimeout)
 		re.failures.Warn("handler exceeded ConsumeTimeout, sending its messages back",
 			"queue", o.h.queue, "offset", o.first.offset, "messages", o.n, "timeout", re.cfg.ConsumeTimeout)
 	}

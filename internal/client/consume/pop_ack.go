@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -340,13 +341,13 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 	rest, notTried := rest[:len(rest)-v.untried], rest[len(rest)-v.untried:]
 	pp.count(&pp.stats.counters.Failed, len(rest))
 	limit := pp.retryLimit(ctx, h, rest[0])
-	pp.failures.Warn("popped messages failed", "queue", rest[0].queue(), "offset", rest[0].Receipt.Offset,
-		"messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries, limit), "error", handlerErr)
 	ordered := pp.cfg.popsInOrder(h.queue.Topic)
+	// In an ordered queue only the first unfinished message has used up an attempt.
+	isUntried := func(i int) bool { return ordered && i > 0 && (earlier == settlementUnknown || !v.dead) }
+	isFinal := func(i int) bool { return !isUntried(i) && v.isFinal(rest[i].retries, limit) }
+	pp.logFailed(h, rest, isFinal, v, handlerErr)
 	for i, p := range rest {
-		// In an ordered queue only the first unfinished message has used up an attempt.
-		untried := ordered && i > 0 && (earlier == settlementUnknown || !v.dead)
-		final := !untried && v.isFinal(p.retries, limit)
+		untried, final := isUntried(i), isFinal(i)
 		copied := final || !ordered && client.IsBatchItem(p.record) // a change would repeat the whole record
 		switch {
 		case copied:
@@ -373,6 +374,22 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 		return false
 	}
 	return earlier == settlementStored
+}
+
+// logFailed logs the messages of a failed call: those that become dead letters, and the others.
+func (pp *popper) logFailed(h *heldQueue, msgs []Popped, isFinal func(i int) bool, v verdict, err error) {
+	var dead, retried failedMessages
+	for i, p := range msgs {
+		if isFinal(i) {
+			dead.add(p.Receipt.Offset, p.retries)
+		} else {
+			retried.add(p.Receipt.Offset, p.retries)
+		}
+	}
+	const failed = "popped messages failed"
+	delay := pp.retryDelay(h, v, retried.retries).Round(time.Millisecond)
+	pp.failures.warnFailed(failed, msgs[0].queue(), dead, slog.Bool("deadLetter", true), err)
+	pp.failures.warnFailed(failed, msgs[0].queue(), retried, slog.Duration("delay", delay), err)
 }
 
 // delayOutcome hides a failed message until its retry. It completes the request q.

@@ -199,7 +199,7 @@ func (pp *popper) renew(b *popBatch) {
 		return
 	}
 	if overdue {
-		pp.redelivery.explainTimeout()
+		pp.redelivery.explainTimeout(pp.cfg.popCallTimeout())
 		pp.settle(b, RetryAfter(errOverdue, lateLevel))
 		return
 	}

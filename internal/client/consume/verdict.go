@@ -160,12 +160,8 @@ func (v verdict) brokerLevel(levels []time.Duration) int {
 // After a send-back, the broker applies the same rule.
 func (v verdict) isFinal(retries, limit int) bool { return v.dead || retries >= limit }
 
-// logAttr describes what happens to a failed message that has had the given retries before.
-// With GroupMaximum only the broker knows the limit, so the attribute is the level of a retry, if any.
-func (v verdict) logAttr(retries, limit int) slog.Attr {
-	if v.dead || limit != GroupMaximum && v.isFinal(retries, limit) {
-		return slog.Bool("deadLetter", true)
-	}
+// retryAttr describes the delay of a send-back, for a record with the given retries.
+func (v verdict) retryAttr(retries int) slog.Attr {
 	if wait := v.wait(); wait > 0 {
 		return slog.Duration("delay", wait.Round(time.Millisecond))
 	}

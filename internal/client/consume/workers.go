@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -414,7 +415,9 @@ func (w *worker) fail(err error) {
 		return
 	}
 	queue, first := w.h.queue, w.claimed[v.done]
-	failed, senders := 0, 0
+	var dead, retried failedMessages
+	senders, recordRetries := 0, 0
+	limit := wp.cfg.retryLimit()
 	retriesLocally := !v.dead && isRefusedResume(first.data, err)
 
 	wp.table.mu.Lock()
@@ -424,7 +427,15 @@ func (w *worker) fail(err error) {
 			if !w.h.pq.startReturn(t) {
 				continue
 			}
-			failed++
+			retries := int(message.View(t.data).ReconsumeTimes() + t.attempts)
+			if v.dead || limit != GroupMaximum && v.isFinal(retries, limit) {
+				dead.add(t.offset, retries)
+			} else {
+				if retried.count == 0 {
+					recordRetries = int(message.View(t.data).ReconsumeTimes()) // the broker derives the level from it
+				}
+				retried.add(t.offset, retries)
+			}
 			b := failedMessage{h: w.h, t: t, verdict: v, failure: err}
 			if retriesLocally {
 				wp.redelivery.keepLocked(b)
@@ -432,7 +443,7 @@ func (w *worker) fail(err error) {
 				wp.redelivery.enqueueLocked(b)
 			}
 		}
-		wp.stats.counters.Failed += int64(failed)
+		wp.stats.counters.Failed += int64(dead.count + retried.count)
 		senders = wp.redelivery.addSendersLocked(queue.BrokerName)
 	}
 	w.releaseLocked()
@@ -443,11 +454,11 @@ func (w *worker) fail(err error) {
 	if retriesLocally {
 		node.Signal(wp.redelivery.sooner)
 		wp.failures.Warn("a discarded transaction lacks space; it will be retried locally", "queue", queue, "offset", first.offset, "error", err)
-	} else if failed > 0 {
-		retries := int(message.View(first.data).ReconsumeTimes())
-		wp.failures.Warn("handler failed; the messages are sent back to the broker", "queue", queue, "offset", first.offset,
-			"messages", failed, "attempt", retries+int(first.attempts)+1, v.logAttr(retries, wp.cfg.retryLimit()), "error", err)
+		return
 	}
+	const sentBack = "handler failed; the messages are sent back to the broker"
+	wp.failures.warnFailed(sentBack, queue, dead, slog.Bool("deadLetter", true), err)
+	wp.failures.warnFailed(sentBack, queue, retried, v.retryAttr(recordRetries), err)
 }
 
 // untakeLast leaves the last n messages of a claim to the next free worker.
