@@ -253,7 +253,7 @@ func (cm *committer) redelivered(failed []failedCommit) []failedCommit {
 // warn logs failed commits.
 func (cm *committer) warn(failed []failedCommit) {
 	for _, u := range failed {
-		cm.log.Warn("offsets not committed", "broker", u.broker, "queues", nameQueues(u.queues), "error", u.err)
+		cm.failures.Warn("offsets not committed", "broker", u.broker, "queues", nameQueues(u.queues), "error", u.err)
 	}
 }
 

@@ -238,7 +238,7 @@ func (rb *rebalancer) loop(last outcome) {
 			return
 		}
 		if next.err != nil && (last.err == nil || next.err.Error() != last.err.Error()) {
-			rb.log.Warn("rebalance failed, trying again", "delay", rb.cfg.RebalanceRetry, "error", next.err)
+			rb.failures.Warn("rebalance failed, trying again", "delay", rb.cfg.RebalanceRetry, "error", next.err)
 		}
 		last = next
 		if held = rb.table.snapshot(before); held.changes != before.changes {
