@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +25,7 @@ func TestAWaitingRetryKeepsOnlyItsOwnSpaceWithoutDurable(t *testing.T) {
 				cluster := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{
 					{Name: "broker-a", Config: pocketmq.BrokerConfig{RetentionBytes: retentionBytes, CommitLogFileSize: smallFile}},
 				}}
+				wantError := cfg.Pop || cfg.LiteTopics // the broker does not know the error of a pulled orderly message
 				retried := make(chan time.Time, 2) // room for a duplicate
 				cfg.Group, cfg.Subscriptions, cfg.From = "G", all("T"), pocketmq.FromFirstOffset
 				cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
@@ -32,6 +34,7 @@ func TestAWaitingRetryKeepsOnlyItsOwnSpaceWithoutDurable(t *testing.T) {
 					case m.ReconsumeTimes == 0:
 						return pocketmq.RetryIn(errors.New("down"), time.Hour)
 					default:
+						assert.Equal(t, wantError, strings.Contains(m.LastError(), "down"), "LastError: %q", m.LastError())
 						retried <- time.Now()
 					}
 					return nil

@@ -315,11 +315,8 @@ func (s *Service) withReceipt(v message.View, e entry, receipt protocol.Receipt)
 // withFailures returns a copy of a record with other properties, its failed deliveries counted, and the
 // consumer's last error if the log still has it.
 func (s *Service) withFailures(v message.View, failed int32, failedAt int64, props []byte) ([]byte, error) {
-	if failedAt > 0 {
-		if change, err := s.Log.Storage.Store().Record(failedAt); err == nil {
-			reason, _ := message.PropertyBytes(message.View(change).Properties(), message.PropLastError)
-			props = []byte(message.WithLastError(string(props), string(reason)))
-		}
+	if reason := s.errorAt(failedAt); reason != "" {
+		props = []byte(message.WithLastError(string(props), reason))
 	}
 	return message.AppendRecord(nil, &message.Record{
 		Topic: string(v.Topic()), QueueID: v.QueueID(), QueueOffset: v.QueueOffset(), Position: v.Position(), Flag: v.Flag(), SysFlag: v.SysFlag(),

@@ -211,6 +211,7 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 	}
 	err := w.appendAll(changes)
 	if err == nil && len(changes) > 0 && wanted.Last > 0 {
+		w.keepErrors(changes)
 		if err = st.Sync(w.Log.Env.Tasks.Context()); err == nil {
 			st.DeleteExpired() // the deletion has waited for this
 		}

@@ -1,0 +1,53 @@
+package pop
+
+import (
+	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// errorAt returns the consumer's error in the change at a position, or "" if that is 0 or deleted.
+func (s *Service) errorAt(failedAt int64) string {
+	if failedAt == 0 {
+		return ""
+	}
+	record, err := s.Log.Storage.Store().Record(failedAt)
+	if err != nil {
+		return ""
+	}
+	reason, _ := message.PropertyBytes(message.View(record).Properties(), message.PropLastError)
+	return string(reason)
+}
+
+// keepErrors stores the errors of rewritten entries again, so that they outlast their files too. Call it
+// within lockedAll. No space was set aside for them, so they take at most half of the room for sends.
+func (s *Service) keepErrors(rewritten []change) {
+	var failed []change
+	for _, c := range rewritten {
+		for i, e := range c.leased {
+			if e.failedAt > 0 {
+				failed = append(failed, change{Key: c.Key, next: c.next, attempt: c.attempt, leased: c.leased[i : i+1]})
+			}
+		}
+	}
+	if len(failed) == 0 {
+		return
+	}
+	room := s.Log.Storage.Store().Usage().RoomBytes
+	var records []message.Record
+	var bytes int64
+	for _, c := range failed {
+		c.reason = s.errorAt(c.leased[0].failedAt)
+		if c.reason == "" {
+			continue
+		}
+		record := s.encode([]change{c})[0]
+		bytes += int64(message.RecordSize(&record))
+		if room >= 0 && bytes > room/2 {
+			break
+		}
+		records = append(records, record)
+	}
+	_ = s.Log.AppendWith(replication.Options{Purpose: store.ForOutcome}, records...) // a failure loses only the errors
+	s.noteWritten(rewritten...)
+}
