@@ -634,3 +634,13 @@ func TestUpdatesStayInTheirNamespaceAndNeedAnAdministrator(t *testing.T) {
 		assert.Equal(o, "dev%billing retries=16 fifo=true []", groupState(o))
 	})
 }
+
+func TestRunJobSaysWhenItChangesNothing(t *testing.T) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
+		scheduleTwoJobs(o)
+		assert.Contains(t, o.ok("group run-job billing order-17"), "due ")
+		again := o.run("group run-job billing order-17")
+		assert.Empty(t, again.out)
+		assert.Contains(t, again.err, "is waiting, and has no wait of its own")
+	})
+}

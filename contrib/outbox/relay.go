@@ -71,7 +71,7 @@ func Start(ctx context.Context, cfg Config) (*Relay, error) {
 	return r, nil
 }
 
-// Flush waits until the relay finds no row to send, or ctx ends. It is for tests and short-lived programs.
+// Flush waits until the relay finds no row to send, or ctx ends. Call it before a lookup of jobs, or an exit.
 // nil means that brokers have all messages that were committed before the call. It fails if the database
 // does, if a row waits for a retry, and after Close with ErrClosed. It waits for locked rows and late calls.
 func (r *Relay) Flush(ctx context.Context) error {

@@ -118,10 +118,11 @@ func (s *shop) writeStatus(ctx context.Context, w io.Writer, admin *pocketmq.Adm
 }
 
 // eachJob calls f for the unfinished jobs of an order. It empties the outbox first, so that the broker has them all.
+// A stuck row must not keep f from the jobs that the broker has, so that error is returned afterwards.
 func eachJob(ctx context.Context, admin *pocketmq.Admin, relay *outbox.Relay, id string, f jobAction) error {
 	err := relay.Flush(ctx)
 	if err != nil {
-		return err
+		err = fmt.Errorf("the order may have further jobs in the outbox: %w", err)
 	}
 	for _, queue := range []string{"mail", "video"} {
 		jobs, findErr := admin.FindJobs(ctx, queue, id)

@@ -140,6 +140,24 @@ func TestTheJobsOfAnOrderAreShownRunAndCancelled(t *testing.T) {
 	})
 }
 
+func TestAStuckRowDoesNotPreventACancellation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		s, _ := newShop(t, time.Second)
+		c := mqtest.Run(t, pocketmq.ClusterConfig{})
+		relay, err := s.startJobs(ctx, c)
+		require.NoError(t, err)
+		defer relay.Close()
+
+		require.NoError(t, s.place(ctx, order{id: "cancelled", email: "ann@example.com"}))
+		_, err = s.db.ExecContext(ctx, `INSERT INTO pocketmq_outbox (message, priority) VALUES ('unreadable', 0)`)
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+		assert.ErrorContains(t, s.cancel(ctx, c.Admin(), relay, "cancelled"), "may have further jobs in the outbox")
+		assert.Contains(t, status(t, s, c), "mail: {Waiting:0 Running:0 Retrying:0 Scheduled:0 Dead:0}")
+	})
+}
+
 const transcoded = `SELECT order_id FROM done WHERE job = 'transcode' ORDER BY rowid`
 
 func TestFourWorkersStayBusyAndUrgentJobsPassTheBacklog(t *testing.T) {

@@ -111,7 +111,8 @@ func (b *Broker) checkChange(ctx context.Context, scope progress.Scope, job foun
 		return protocol.Errorf(protocol.RequestCodeNotSupported,
 			"changing a job in a queue that group %s pulls is not supported, because its consumer may have it: stop the consumers, or use POP", scope.Group)
 	case job.State == protocol.JobRunning:
-		return protocol.Errorf(protocol.IllegalOperation, "job %s is running: repeat the request when its handler has returned", job.id)
+		return protocol.Errorf(protocol.IllegalOperation,
+			"job %s is running: repeat the request when its handler has returned, or after a crash when its invisible time has ended", job.id)
 	}
 	return nil
 }

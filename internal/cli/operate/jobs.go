@@ -98,7 +98,7 @@ func runJobCommand(f *ClientFlags) *cobra.Command {
 		Long:    "Makes the group's jobs with a key or message ID due now.",
 		Example: "  pocketmq group run-job billing order-17",
 	}
-	return changingJobs(f, cmd, (*pocketmq.Admin).RunJobNow, "due")
+	return changingJobs(f, cmd, (*pocketmq.Admin).RunJobNow, "due", pocketmq.JobWaiting, pocketmq.JobRunning)
 }
 
 func cancelJobCommand(f *ClientFlags) *cobra.Command {
@@ -113,7 +113,8 @@ func cancelJobCommand(f *ClientFlags) *cobra.Command {
 type jobChange func(*pocketmq.Admin, context.Context, string, pocketmq.Job) error
 
 // changingJobs completes a command that changes the jobs of a key. done describes a changed one.
-func changingJobs(f *ClientFlags, cmd *cobra.Command, change jobChange, done string) *cobra.Command {
+// unaffected lists the states in which change succeeds without an effect.
+func changingJobs(f *ClientFlags, cmd *cobra.Command, change jobChange, done string, unaffected ...pocketmq.JobState) *cobra.Command {
 	cmd.Args = command.WantArgs("group", "key")
 	return f.Command(cmd, func(ctx context.Context, s *Session, args []string) error {
 		group, key := args[0], args[1]
@@ -125,6 +126,10 @@ func changingJobs(f *ClientFlags, cmd *cobra.Command, change jobChange, done str
 		var ids []string
 		t := format.NewTable("")
 		for _, job := range jobs {
+			if slices.Contains(unaffected, job.State) {
+				fmt.Fprintf(s.Env.Err, "job %s is %s, and has no wait of its own: it was not changed\n", job.MsgID, job.State)
+				continue
+			}
 			if refusal := change(s.Admin, ctx, group, job); refusal != nil {
 				err = errors.Join(err, refusal)
 				continue
@@ -135,7 +140,7 @@ func changingJobs(f *ClientFlags, cmd *cobra.Command, change jobChange, done str
 		if len(ids) == 0 && err != nil {
 			return err
 		}
-		if len(ids) == 0 {
+		if len(jobs) == 0 {
 			fmt.Fprintf(s.Env.Err, "group %s has no job with the key %s: nothing was changed\n", group, key)
 		}
 		return errors.Join(err, s.Show(format.OrEmpty(ids), t))
