@@ -191,3 +191,123 @@ func TestAPowerFailureWhileAPoolTurnsLiteTopicsOnLosesNothing(t *testing.T) {
 		assert.Equal(t, []string{"2"}, slices.Compact(r.finished[2:]))
 	})
 }
+
+// cancel gives up the jobs with the given bodies.
+func (r *deployRig) cancel(state pocketmq.JobState, bodies ...string) {
+	jobs, err := r.c.Admin().Jobs(r.t.Context(), "G", state, 100)
+	require.NoError(r.t, err)
+	jobs = slices.DeleteFunc(jobs, func(j pocketmq.Job) bool { return !slices.Contains(bodies, string(j.Body)) })
+	require.Len(r.t, jobs, len(bodies))
+	for _, job := range jobs {
+		require.NoError(r.t, r.c.Admin().CancelJob(r.t.Context(), "G", job))
+	}
+}
+
+func (r *deployRig) startLitePool() *pocketmq.Consumer {
+	cfg := r.config()
+	cfg.LiteTopics = true
+	return consumer(r.t, r.c, cfg)
+}
+
+func TestAPoolTurnsLiteTopicsOnWithoutItsCancelledJobs(t *testing.T) {
+	eachInBubble(t, map[string]bool{"durable": true, "default": false}, func(t *testing.T, durable bool) {
+		r := newDeployRig(t, durable)
+		r.stop(r.startPool(true))
+		mqtest.Publish(t, r.c, liteMessage("a", 1), liteMessage("a", 2), liteMessage("a", 3), liteMessage("a", 4), liteMessage("a", 5))
+		r.cancel(pocketmq.JobWaiting, "2", "4")
+		r.stop(r.startLitePool())
+		assert.Equal(t, []string{"1", "3", "5"}, r.finished)
+	})
+}
+
+func TestAPoolTurnsLiteTopicsOnAfterShutdownHasHandedJobsBack(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDeployRig(t, true)
+		cfg := r.config()
+		cfg.Pop = true
+		cfg.Handler = pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+			if string(m.Body) != "2" {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		})
+		pool := consumer(t, r.c, cfg)
+		for n := 1; n <= 3; n++ {
+			mqtest.Publish(t, r.c, liteMessage("a", n))
+			time.Sleep(time.Second)
+		}
+		grace, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Error(t, pool.Shutdown(grace))
+		require.NoError(t, pool.Close())
+		r.stop(r.startLitePool())
+		assert.Equal(t, []string{"1", "3"}, r.finished)
+	})
+}
+
+func TestAPoolWithOnlyRetriesIsNotToldToSetLiteTopics(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDeployRig(t, true)
+		pool := r.startPool(true)
+		mqtest.Publish(t, r.c, &pocketmq.Message{Topic: "T", Body: []byte("retry"), LiteTopic: "a"})
+		r.stop(pool)
+		err := r.startLite()
+		require.ErrorContains(t, err, "running or retrying: 1")
+		assert.NotContains(t, err.Error(), "Message.LiteTopic")
+	})
+}
+
+func TestAPoolKeepsItsProgressWhenLiteTopicsIsTurnedOffAndOnAgain(t *testing.T) {
+	type mode struct{ durable, pops bool }
+	modes := map[string]mode{"durable pops": {true, true}, "durable pulls": {true, false}, "pops": {false, true}, "pulls": {}}
+	eachInBubble(t, modes, func(t *testing.T, m mode) {
+		r := newDeployRig(t, m.durable)
+		pool := r.startPool(m.pops)
+		mqtest.Publish(t, r.c, liteMessage("a", 1))
+		r.stop(pool)
+		pool = r.startLitePool()
+		mqtest.Publish(t, r.c, liteMessage("a", 2), liteMessage("b", 3))
+		r.stop(pool)
+		mqtest.Publish(t, r.c, liteMessage("a", 4), liteMessage("a", 5), liteMessage("a", 6))
+		r.cancel(pocketmq.JobWaiting, "5")
+
+		pool = r.startPool(m.pops)
+		mqtest.Publish(t, r.c, liteMessage("c", 7))
+		r.stop(pool)
+		require.ElementsMatch(t, []string{"1", "2", "3", "4", "6", "7"}, r.finished)
+		mqtest.Publish(t, r.c, liteMessage("a", 8), liteMessage("a", 9))
+		r.cancel(pocketmq.JobWaiting, "9")
+		r.stop(r.startLitePool())
+		assert.Equal(t, []string{"8"}, r.finished[6:])
+	})
+}
+
+func TestAResetReplaysWhatAPoolHasFinishedInLiteTopics(t *testing.T) {
+	eachInBubble(t, map[string]bool{"before it turns them off": true, "afterwards": false}, func(t *testing.T, resetsFirst bool) {
+		r := newDeployRig(t, false)
+		start := time.Now()
+		pool := r.startLitePool()
+		mqtest.Publish(t, r.c, liteMessage("a", 1))
+		r.stop(pool)
+		if !resetsFirst {
+			r.stop(r.startPool(true))
+		}
+		require.NoError(t, second(r.c.Admin().ResetOffsets(t.Context(), "G", "T", start)))
+		r.stop(r.startPool(true))
+		assert.Equal(t, []string{"1", "1"}, r.finished)
+	})
+}
+
+func TestAPulledRetryIsNotLostWhenLiteTopicsIsTurnedOnAgain(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newDeployRig(t, true)
+		r.stop(r.startLitePool())
+		pool := r.startPool(false)
+		mqtest.Publish(t, r.c, &pocketmq.Message{Topic: "T", Body: []byte("retry"), LiteTopic: "a"})
+		r.stop(pool)
+		pool = r.startLitePool()
+		time.Sleep(2 * time.Hour)
+		r.stop(pool)
+		assert.Contains(t, r.finished, "retry")
+	})
+}

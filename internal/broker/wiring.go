@@ -249,7 +249,7 @@ func (b *Broker) wireConsuming(log *logstate.Log, deleted pop.Deleted, scanner *
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,
 		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks, Progress: b.progress, ProducerJoined: b.transactions.ProducerJoined,
-		ResetFloors: b.retention.ResetFloors,
+		ResetFloors: b.retention.ResetFloors, FirstPullOffset: b.pop.FirstPullOffset,
 	})
 }
 

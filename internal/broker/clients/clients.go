@@ -27,6 +27,8 @@ type Config struct {
 	// BeforeCommit and KeepWindow keep a queue's POP state in step with its commits.
 	BeforeCommit func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64) error
 	KeepWindow   func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest)
+	// FirstPullOffset is pop.Service.FirstPullOffset.
+	FirstPullOffset func(ctx context.Context, group, topic string, queue int, start int64) int64
 	// ResetFloors is retain.Policy.ResetFloors.
 	ResetFloors func(group, topic string) map[int]int64
 

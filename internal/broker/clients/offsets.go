@@ -19,7 +19,7 @@ func (h *Handlers) handleOffsets(mux node.Mux) {
 // queryConsumerOffset returns a committed offset. A group without one may get its startOffset.
 // Java: ConsumerManageProcessor.queryConsumerOffset.
 func (h *Handlers) queryConsumerOffset(
-	_ context.Context, session *node.Session, q *protocol.QueryConsumerOffsetRequest,
+	ctx context.Context, session *node.Session, q *protocol.QueryConsumerOffsetRequest,
 ) (*protocol.QueryConsumerOffsetResponse, error) {
 	if err := h.Progress.Replica.AwaitsLog(); err != nil { // a consumer would start at a backup's offset, or at the end
 		return nil, err
@@ -39,6 +39,9 @@ func (h *Handlers) queryConsumerOffset(
 	}
 	if topic, ok := h.Meta.Topics.Get(q.Topic); ok && q.QueueID < topic.ReadQueues {
 		if offset, ok := h.startOffset(q, member); ok {
+			if member && !h.Members.Broadcasts(q.Group) {
+				offset = h.FirstPullOffset(ctx, q.Group, q.Topic, q.QueueID, offset)
+			}
 			return &protocol.QueryConsumerOffsetResponse{Offset: offset}, nil
 		}
 	}

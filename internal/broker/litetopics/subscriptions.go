@@ -64,10 +64,16 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 	if err := s.Use(q.Group, q.Topic); err != nil {
 		return nil, err
 	}
+	leavesParent := unknown != nil && s.Meta.HasOffsets(q.Group, q.Topic)
+	if leavesParent && q.Wildcard {
+		if err := s.carryAgain(ctx, q.Group, q.Topic); err != nil {
+			s.Env.Log.Warn("the group may repeat messages that it has finished in the parent topic", "group", q.Group, "topic", q.Topic, "err", err)
+		}
+	}
 	if err := s.apply(ctx, session, &c); err != nil {
 		return nil, err
 	}
-	if unknown != nil && s.Meta.HasOffsets(q.Group, q.Topic) {
+	if leavesParent {
 		s.Wake()
 	}
 	if unknown != nil && settings.Wildcard {
@@ -121,7 +127,7 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 		defer done()
 		takesOver := s.Meta.HasOffsets(q.Group, q.Topic)
 		if takesOver {
-			if err := s.carryProgress(q.Group, q.Topic); err != nil {
+			if err := s.carryProgress(ctx, q.Group, q.Topic); err != nil {
 				return lite.Group{}, err
 			}
 		}

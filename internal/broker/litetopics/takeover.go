@@ -43,60 +43,79 @@ func (s *Service) checkTakeover(ctx context.Context, q *protocol.SyncLiteRequest
 				"let the group finish that topic, and then delete its subscription (Admin.DeleteSubscription)", q.Group, topic, q.Topic)
 		}
 	}
-	backlog, err := s.describeBacklog(ctx, q.Group, q.Topic)
-	if err != nil || backlog == "" {
+	b, err := s.countBacklog(ctx, q.Group, q.Topic)
+	if err != nil || b == (backlog{}) {
 		return err
 	}
-	return protocol.Errorf(protocol.InvalidParameter, "group %s has a backlog in topic %s that a consumer with LiteTopics cannot take over (%s): "+
-		"set Message.LiteTopic on every send, run the group without LiteTopics until these messages are finished, and then turn it on",
-		q.Group, q.Topic, backlog)
+	advice := "run the group without LiteTopics until these messages are finished, and then turn it on"
+	if b.waiting > 0 || b.pending > 0 {
+		advice += "; new messages need Message.LiteTopic"
+	}
+	return protocol.Errorf(protocol.InvalidParameter, "group %s has a backlog in topic %s that a consumer with LiteTopics cannot take over (%s): %s",
+		q.Group, q.Topic, b, advice)
 }
 
-// describeBacklog counts the messages that the lite topics lack, and those that would lose their attempts and
-// their wait. It returns "" if there are none.
-func (s *Service) describeBacklog(ctx context.Context, group, parent string) (string, error) {
-	var waiting, retrying, pending int64
-	retryTopic := message.RetryTopic(group)
-	// Pending messages first, because they move to the queues.
-	_, err := s.HasPending(ctx, func(v message.View) bool {
-		switch topic := string(v.Topic()); {
-		case topic == retryTopic:
-			retrying++
-		case topic == parent && unnamed(v):
-			pending++
-		}
-		return false
-	})
-	if err != nil {
-		return "", err
-	}
-	st, scope := s.Storage.Store(), progress.Scope{Group: group}
-	for id := range st.QueueCount(retryTopic) {
-		retrying += s.Queue(scope, retryTopic, id).Lag()
-	}
-	for id := range st.QueueCount(parent) {
-		key, next := pop.Key{Group: group, Topic: parent, Queue: id}, s.Queue(scope, parent, id).Next()
-		end, popped := s.Pops.Sparse(key, next)
-		retrying += int64(len(s.Pops.Unfinished(key, next, st.MaxOffset(parent, id))))
-		if len(popped) > 0 {
-			next = end
-		}
-		for v := range s.Storage.Messages(parent, id, next) {
-			if s.IsOnlyInParent(group, v) {
-				waiting++
-			}
-		}
-	}
+// backlog counts the unfinished messages that a lite consumer cannot take over.
+type backlog struct {
+	waiting int64 // that the lite topics lack
+	popped  int64 // running, or they would lose their wait
+	retries int64 // of pulled messages
+	pending int64 // scheduled or prepared, without a lite topic
+}
+
+func (b backlog) String() string {
 	var parts []string
 	add := func(state string, n int64) {
 		if n > 0 {
 			parts = append(parts, fmt.Sprintf("%s: %d", state, n))
 		}
 	}
-	add("waiting without a lite topic", waiting)
-	add("running or retrying", retrying)
-	add("scheduled or in a transaction, without a lite topic", pending)
-	return strings.Join(parts, "; "), nil
+	add("waiting without a lite topic", b.waiting)
+	add("running or retrying", b.popped+b.retries)
+	add("scheduled or in a transaction, without a lite topic", b.pending)
+	return strings.Join(parts, "; ")
+}
+
+// countOutsideParent is countBacklog without the parent's own queues.
+func (s *Service) countOutsideParent(ctx context.Context, group, parent string) (b backlog, _ error) {
+	retryTopic := message.RetryTopic(group)
+	// Pending messages first, because they move to the queues.
+	_, err := s.HasPending(ctx, func(v message.View) bool {
+		switch topic := string(v.Topic()); {
+		case topic == retryTopic:
+			b.retries++
+		case topic == parent && unnamed(v):
+			b.pending++
+		}
+		return false
+	})
+	if err != nil {
+		return b, err
+	}
+	for id := range s.Storage.Store().QueueCount(retryTopic) {
+		b.retries += s.Queue(progress.Scope{Group: group}, retryTopic, id).Lag()
+	}
+	return b, nil
+}
+
+func (s *Service) countBacklog(ctx context.Context, group, parent string) (backlog, error) {
+	b, err := s.countOutsideParent(ctx, group, parent)
+	if err != nil {
+		return b, err
+	}
+	st, scope := s.Storage.Store(), progress.Scope{Group: group}
+	for id := range st.QueueCount(parent) {
+		key, next := pop.Key{Group: group, Topic: parent, Queue: id}, s.Queue(scope, parent, id).Next()
+		for v := range s.Storage.Messages(parent, id, next) {
+			switch offset := v.QueueOffset(); {
+			case s.Pops.IsBusy(key, offset):
+				b.popped++
+			case !s.Pop.HasFinished(key, offset) && s.IsOnlyInParent(group, v):
+				b.waiting++
+			}
+		}
+	}
+	return b, nil
 }
 
 // checkMembers refuses a start beside ordinary members, because both would handle each message. One that joins
@@ -116,11 +135,38 @@ func (s *Service) checkMembers(session uint64, q *protocol.SyncLiteRequest) erro
 	return nil
 }
 
-// carryProgress gives a group offsets in the lite topics of a parent, after what it has finished in the parent's own
-// queues. Removals are paused.
-func (s *Service) carryProgress(group, parent string) error {
+// carryProgress finishes in the lite topics of a parent what a group has finished in the parent's own queues.
+// Removals are paused.
+func (s *Service) carryProgress(ctx context.Context, group, parent string) error {
 	for queue, offset := range s.FinishedInParent(group, parent) {
 		s.Meta.Offsets.Set(group, queue, 0, offset)
+	}
+	return s.carryTo(ctx, group, parent, func(string) bool { return false })
+}
+
+// carryAgain is carryProgress for a new lite consumer of a bound group that has read the parent's own queues.
+// A failure only repeats messages.
+func (s *Service) carryAgain(ctx context.Context, group, parent string) error {
+	b, err := s.countOutsideParent(ctx, group, parent)
+	if err != nil || b.retries > 0 { // the offsets in the parent have passed those
+		return err
+	}
+	parentMove := s.Meta.Offsets.LastMove(group, parent, 0)
+	wasResetAlone := func(queue string) bool { return s.Meta.Offsets.LastMove(group, queue, 0) > parentMove }
+	return s.carryTo(ctx, group, parent, wasResetAlone)
+}
+
+func (s *Service) carryTo(ctx context.Context, group, parent string, skips func(queue string) bool) error {
+	for queue := range maps.Collect(s.Meta.LiteQueues(parent)) { // collected, because each one waits for a lock
+		if skips(queue) {
+			continue
+		}
+		if err := s.Pop.CarryToLiteTopic(ctx, group, queue); err != nil {
+			return err
+		}
+	}
+	if err := s.Replica.AwaitDispatched(ctx); err != nil {
+		return err
 	}
 	return s.Meta.SaveOffsets(group)
 }

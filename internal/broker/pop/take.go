@@ -46,7 +46,7 @@ func (s *Service) start(ctx context.Context, r *request) error {
 				}
 			}
 			meta.Offsets.TakeReset(r.Group, r.Topic, id)
-			if _, err := meta.Commit(metadata.Offset{Group: r.Group, Topic: r.Topic, Queue: id, Offset: offset}); err != nil {
+			if err := s.commitFirst(Key{r.Group, r.Topic, id}, offset); err != nil {
 				return err
 			}
 		}
