@@ -26,7 +26,7 @@ func TestAWaitingRetryKeepsOnlyItsOwnSpaceWithoutDurable(t *testing.T) {
 					{Name: "broker-a", Config: pocketmq.BrokerConfig{RetentionBytes: retentionBytes, CommitLogFileSize: smallFile}},
 				}}
 				wantError := cfg.Pop || cfg.LiteTopics // the broker does not know the error of a pulled orderly message
-				retried := make(chan time.Time, 2) // room for a duplicate
+				retried := make(chan time.Time, 2)     // room for a duplicate
 				cfg.Group, cfg.Subscriptions, cfg.From = "G", all("T"), pocketmq.FromFirstOffset
 				cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 					switch {
