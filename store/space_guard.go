@@ -21,7 +21,7 @@ const unknownFanOut = 64
 
 // gainPerRoom times the room for sends is the gain at which the cleaner begins to move a backlog. The
 // later it begins, the more a pass gains. Sends continue in the rest of the room while the pass runs.
-const gainPerRoom = 2
+const gainPerRoom = 3
 
 // What is assumed for a light queue without a survey: its Rule.NewReaders, and the length of its name.
 const (
