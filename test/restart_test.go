@@ -92,6 +92,36 @@ func TestShutdownHandsBackWhatItCancels(t *testing.T) {
 	})
 }
 
+func TestShutdownAtItsDeadlineAwaitsTheAcknowledgementsOfFinishedJobs(t *testing.T) {
+	for name, worker := range map[string]pocketmq.ConsumerConfig{"Pop": {Pop: true}, "LiteTopics": {LiteTopics: true}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, jobsCluster(t))
+				job := text("T", "job")
+				if worker.LiteTopics {
+					job.LiteTopic = "key"
+				}
+				worker.Group, worker.Subscriptions = "G", all("T")
+				worker.Handler = func(context.Context, []*pocketmq.MessageExt) error {
+					time.Sleep(10 * time.Millisecond) // the send has returned
+					return c.Pause("broker-a", 0)
+				}
+				co := consumer(t, c, worker)
+				mqtest.Publish(t, c, job)
+				time.Sleep(100 * time.Millisecond)
+				time.AfterFunc(100*time.Millisecond, func() { assert.NoError(t, c.Resume("broker-a", 0)) })
+				ended, cancel := context.WithCancel(t.Context())
+				cancel()
+				_ = co.Shutdown(ended) // the acknowledgement counts as a running handler
+				time.Sleep(time.Second)
+				counts, err := c.Admin().JobCounts(t.Context(), "G")
+				require.NoError(t, err)
+				assert.Zero(t, counts)
+			})
+		})
+	}
+}
+
 func TestShutdownHandsBackNoOrderedMessageWhoseHandlerStillRuns(t *testing.T) {
 	eachWorker(t, func(t *testing.T, c *pocketmq.Cluster, _ pocketmq.ClusterConfig, worker pocketmq.ConsumerConfig) {
 		deaf, release := endlessWorker(worker, nil), make(chan struct{})

@@ -155,10 +155,15 @@ func (pp *popper) renewAll() {
 	}
 }
 
-// holdsMessages reports whether the workers have popped messages, or are about to.
+// holdsMessages reports whether the workers have popped messages or unsent results, or are about to pop.
 func (pp *popper) holdsMessages() bool {
 	pp.table.mu.Lock()
 	defer pp.table.mu.Unlock()
+	for _, h := range pp.table.held {
+		if h.pop != nil && h.running > 0 {
+			return true
+		}
+	}
 	return len(pp.leases) > 0 || pp.prefetch.pops > 0
 }
 
