@@ -163,8 +163,8 @@ type ConsumerConfig struct {
 	//
 	// Of a failed batch, only the first unfinished message uses up an attempt. The queue's next
 	// consumer continues the count, unless this one crashes or the broker is RocketMQ's. Close,
-	// Shutdown and Unsubscribe release the locks at once. The locks of a crashed consumer last for
-	// Timings.LockExpire: as in RocketMQ, a broken connection does not release a lock.
+	// Shutdown and Unsubscribe release the locks at once, except those of handlers that they abandon. Those, and
+	// the locks of a crashed consumer, last for Timings.LockExpire: as in RocketMQ, a broken connection does not release a lock.
 	Orderly bool
 
 	// LiteTopics reads all lite topics of the one subscribed topic, each in order; see

@@ -214,7 +214,7 @@ func (wp *workerPool) logOverdueInOrder(now time.Time) (next time.Duration) {
 		}
 	}
 	wp.table.mu.Unlock()
-	skip := "Admin.SetOffset to lastOffset+1"
+	skip := "Admin.SetOffset to lastOffset+1, which gives up its whole batch"
 	if wp.cfg.LiteTopics {
 		skip = "Admin.SetOffset past its running job in Admin.Jobs"
 	}
