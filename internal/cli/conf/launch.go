@@ -20,6 +20,8 @@ const (
 	tlsTestMode         = "tls.test.mode.enable" // with it, RocketMQ reads no certificate
 )
 
+const quotes = `"'`
+
 // defaultTLSFile is what RocketMQ reads without -Dtls.config.file.
 const defaultTLSFile = "/etc/rocketmq/tls.properties"
 
@@ -35,7 +37,7 @@ type Launch struct {
 type javaOption struct {
 	assignment        // empty unless it is a system property
 	origin     string // the variable or file
-	label      string // as written, but without a value, which may be a secret
+	label      string // as written, but without a value, which may be a secret; "" for a further word of a value
 	read       bool
 }
 
@@ -43,16 +45,39 @@ type javaOption struct {
 func NewLaunch(vars map[string]string) *Launch {
 	l := &Launch{vars: vars}
 	for _, variable := range []string{"JAVA_TOOL_OPTIONS", "JAVA_OPT", "JAVA_OPT_EXT", "_JAVA_OPTIONS"} {
-		for word := range strings.FieldsSeq(vars[variable]) {
-			label, value, _ := strings.Cut(word, "=")
-			option := &javaOption{origin: variable, label: label}
-			if strings.HasPrefix(label, "-D") {
-				option.assignment = assignment{label[len("-D"):], value}
-			}
-			l.options = append(l.options, option)
-		}
+		l.addOptions(variable)
 	}
 	return l
+}
+
+// addOptions splits a variable at spaces, as RocketMQ's scripts do, also between quotes. A word
+// that continues a value gets no label, because it may be a part of a secret.
+func (l *Launch) addOptions(variable string) {
+	openQuote := ""
+	for word := range strings.FieldsSeq(l.vars[variable]) {
+		name, value, _ := strings.Cut(word, "=")
+		option := &javaOption{origin: variable}
+		if strings.HasPrefix(name, "-D") {
+			option.assignment = assignment{name[len("-D"):], value}
+		}
+		label := strings.Trim(name, quotes)
+		switch {
+		case openQuote == "" && strings.HasPrefix(label, "-"):
+			option.label = label
+			openQuote = cmp.Or(unclosedQuote(word), unclosedQuote(value))
+		case strings.HasSuffix(word, openQuote):
+			openQuote = ""
+		}
+		l.options = append(l.options, option)
+	}
+}
+
+// unclosedQuote returns the quote that begins a text and does not recur in it, or "".
+func unclosedQuote(text string) string {
+	if strings.IndexAny(text, quotes) != 0 || strings.Contains(text[1:], text[:1]) {
+		return ""
+	}
+	return text[:1]
 }
 
 // Ignored returns a warning for each input that RocketMQ's server would read, and that has not been
@@ -82,7 +107,7 @@ func (l *Launch) unreadOptions(matters func(key string) bool) (notes []string) {
 	var origins []string
 	labels := make(map[string][]string)
 	for _, o := range l.options {
-		if o.read || !matters(o.key) {
+		if o.read || o.label == "" || !matters(o.key) {
 			continue
 		}
 		if labels[o.origin] == nil {
