@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/text/escape"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -31,7 +32,7 @@ func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Op
 		w = io.Discard
 	}
 	buffered := bufio.NewWriterSize(w, 64<<10)
-	e := &exporter{Options: opts, reporter: newReporter(opts), source: source, lines: json.NewEncoder(buffered), fired: make(map[timerID]bool)}
+	e := &exporter{Options: opts, reporter: newReporter(opts), source: source, lines: json.NewEncoder(escapingWriter{buffered}), fired: make(map[timerID]bool)}
 	e.lightWritten = make(lightBits)
 	e.orders = make(map[string]queueOrder)
 	e.types = make(map[queue]string)
@@ -42,6 +43,16 @@ func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Op
 		return nil, withCause(ctx, err)
 	}
 	return e.report()
+}
+
+// escapingWriter escapes for terminals. Each write must be whole JSON values, as those of a json.Encoder are.
+type escapingWriter struct{ to io.Writer }
+
+func (w escapingWriter) Write(encoded []byte) (int, error) {
+	if _, err := w.to.Write(escape.JSON(encoded)); err != nil {
+		return 0, err
+	}
+	return len(encoded), nil
 }
 
 type exporter struct {

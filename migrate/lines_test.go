@@ -131,3 +131,17 @@ func TestImportPassesARefusedLineAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestAnExportCannotControlTheTerminal(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const hostile = "订单 \x1b[2J\u009b\u202e\x7f\U000e0001"
+		from, to := start(t, orders(1, "a")), start(t, pocketmq.ClusterConfig{})
+		from.publish(&pocketmq.Message{Topic: "orders", Tag: hostile, Properties: map[string]string{"p": hostile}, Body: []byte(hostile)})
+		text := from.export()
+		assert.False(t, strings.ContainsAny(text, "\x1b\u009b\u202e\x7f\U000e0001"), "%q", text)
+		assert.Contains(t, text, "订单")
+
+		to.load(text, migrate.ImportOptions{})
+		assert.Equal(t, from.contents("orders"), to.contents("orders"))
+	})
+}

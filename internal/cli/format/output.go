@@ -10,8 +10,9 @@ import (
 	"text/tabwriter"
 	"time"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/pocketmq/pocketmq/internal/text/escape"
 )
 
 // WriteJSON prints one indented value.
@@ -22,22 +23,13 @@ func WriteJSONLine(w io.Writer, v any) error { return encodeJSON(w, v, "") }
 
 // encodeJSON also escapes the control characters that JSON allows but terminals act on.
 func encodeJSON(w io.Writer, v any, indent string) error {
-	var encoded, out bytes.Buffer
+	var encoded bytes.Buffer
 	enc := json.NewEncoder(&encoded)
 	enc.SetIndent("", indent)
 	if err := enc.Encode(v); err != nil {
 		return err
 	}
-	for _, r := range encoded.String() {
-		if r == '\n' || unicode.IsGraphic(r) {
-			out.WriteRune(r)
-			continue
-		}
-		for _, unit := range utf16.AppendRune(nil, r) {
-			fmt.Fprintf(&out, `\u%04x`, unit)
-		}
-	}
-	_, err := w.Write(out.Bytes())
+	_, err := w.Write(escape.JSON(encoded.Bytes()))
 	return err
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -121,7 +122,8 @@ func (a *Admin) queryMembers(ctx context.Context, group string, members []Member
 	return node.Each(each, func(m *Member) error {
 		info, err := client.Call(ctx, a.client, m.via, &protocol.GetConsumerRunningInfoRequest{Group: group, ClientID: m.ClientID})
 		if err != nil {
-			return fmt.Errorf("member %s: %w", m.ClientID, err)
+			cause := strings.ReplaceAll(err.Error(), "\n", `\n`) // the member has written it
+			return protocol.Tagged(fmt.Sprintf("member %q: %s", m.ClientID, cause), err)
 		}
 		m.Info = info
 		return nil

@@ -1,0 +1,2 @@
+// Package escape keeps users' text from controlling a terminal.
+package escape
