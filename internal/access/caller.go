@@ -139,6 +139,15 @@ func (c *Caller) Topic(topic string, need acl.Perm) error {
 	return c.deny("%s on topic %q", strings.ReplaceAll((need&(acl.Pub|acl.Sub)).String(), "|", " or "), truncate.Name(topic))
 }
 
+// MayWrite reports whether the caller may send to a topic, or change its settings. A nil Caller may.
+func (c *Caller) MayWrite(topic string) bool {
+	if c == nil {
+		return true
+	}
+	c = c.current()
+	return c.IsAdmin() || c.Topic(topic, acl.Pub|actCreate) == nil
+}
+
 // listsGroup reports whether an entry other than "*" decides the permission on a group.
 func (c *Caller) listsGroup(group string) bool { return c.perm(groupKind, group, 1, acl.Sub) != 0 }
 

@@ -57,6 +57,16 @@ func Consume(c *Caller, q protocol.Request) error {
 	return c.Consume(info.Group, info.Topic)
 }
 
+// Pull is Consume. A tool that commits nothing may also read the dead letters of a group that the caller may consume as.
+func Pull(c *Caller, q *protocol.PullMessageRequest) error {
+	owner, holdsDeadLetters := strings.CutPrefix(q.Topic, message.DLQPrefix)
+	browses := q.Group == message.ToolsGroup && !q.Commit
+	if holdsDeadLetters && browses && c.Consume(owner, q.Topic) == nil {
+		return nil
+	}
+	return Consume(c, q)
+}
+
 // Commit needs SUB or Update on the topic and on the group.
 func Commit(c *Caller, q protocol.Request) error {
 	info := q.Info()

@@ -74,7 +74,7 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	if err != nil && errors.Is(err, context.Canceled) && ctx.Err() == nil && b.stopped() { // its sessions end a moment later
 		err = protocol.Errorf(protocol.ServiceNotAvailable, "%s is stopping: repeat the request at the next master of %s", b.env.Node(), b.env.Name)
 	}
-	return resp, node.WireError(ctx, b.env.Name, err)
+	return resp, node.WireError(ctx, b.env.Name, caller.Redact(err))
 }
 
 // handleOwn is Handle for a change that the broker has missed.

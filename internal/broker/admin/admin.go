@@ -48,8 +48,8 @@ type Handlers struct {
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop
 	// in between. Every administrative change of offsets goes through it.
 	ForgetPopped   func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error
-	PrepareBinding func(ctx context.Context, group, parent string) (done func(), _ error) // see litetopics.Service
-	KeepsDurableIn func(func(store.QueueID) bool) bool                                    // see retain.Policy
+	PrepareBinding func(ctx context.Context, by *node.Session, group, parent string) (done func(), _ error) // see litetopics.Service
+	KeepsDurableIn func(func(store.QueueID) bool) bool                                                      // see retain.Policy
 	Backlog        func() stats.Backlog
 	IsDeleted      func(record []byte) bool            // see pop.Deleted
 	FirstUndeleted func(topic string, queue int) int64 // likewise

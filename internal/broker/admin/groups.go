@@ -26,8 +26,8 @@ func (h *Handlers) handleGroups(mux node.Mux) {
 	node.Handle(mux, h.getTopicConsumers, access.Admin)
 }
 
-func (h *Handlers) updateGroup(ctx context.Context, _ *node.Session, q *protocol.UpdateGroupRequest) (*protocol.UpdateGroupResponse, error) {
-	done, err := h.prepareUpdate(ctx, q.Config)
+func (h *Handlers) updateGroup(ctx context.Context, session *node.Session, q *protocol.UpdateGroupRequest) (*protocol.UpdateGroupResponse, error) {
+	done, err := h.prepareUpdate(ctx, session, q.Config)
 	if err != nil {
 		return nil, err
 	}
@@ -39,12 +39,12 @@ func (h *Handlers) updateGroup(ctx context.Context, _ *node.Session, q *protocol
 }
 
 // updateGroupList checks all settings before it changes any group.
-func (h *Handlers) updateGroupList(ctx context.Context, _ *node.Session, q *protocol.UpdateGroupListRequest) (*protocol.UpdateGroupListResponse, error) {
+func (h *Handlers) updateGroupList(ctx context.Context, session *node.Session, q *protocol.UpdateGroupListRequest) (*protocol.UpdateGroupListResponse, error) {
 	if err := h.Env.Warnings.CheckFields(ctx, h.Env.Policy, "group", "list"); err != nil {
 		return nil, err
 	}
 	for _, c := range q.Configs {
-		done, err := h.prepareUpdate(ctx, c)
+		done, err := h.prepareUpdate(ctx, session, c)
 		if err != nil {
 			return nil, err
 		}
@@ -59,12 +59,12 @@ func (h *Handlers) updateGroupList(ctx context.Context, _ *node.Session, q *prot
 }
 
 // prepareUpdate checks a group's settings. Unless it fails, the caller calls done after the update.
-func (h *Handlers) prepareUpdate(ctx context.Context, c protocol.GroupConfig) (done func(), _ error) {
+func (h *Handlers) prepareUpdate(ctx context.Context, session *node.Session, c protocol.GroupConfig) (done func(), _ error) {
 	parent, err := h.Meta.Groups.CheckAttributes(c, h.Env.Policy.KnownGroupAttributes)
 	if err := cmp.Or(h.Meta.CheckGroupName(c.Name), groups.CheckConfig(c), err); err != nil {
 		return nil, err
 	}
-	return h.PrepareBinding(ctx, c.Name, parent)
+	return h.PrepareBinding(ctx, session, c.Name, parent)
 }
 
 // deleteGroup deletes a group's settings and optionally its offsets. Its next use

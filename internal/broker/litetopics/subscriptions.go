@@ -49,7 +49,7 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 		}
 		return &protocol.SyncLiteResponse{Wildcard: q.Wildcard}, nil
 	}
-	settings, err := s.bind(ctx, q)
+	settings, err := s.bind(ctx, binderOfSync(ctx, session, q), q)
 	if err != nil {
 		return nil, err
 	}
@@ -106,21 +106,21 @@ func (s *Service) checkStart(ctx context.Context, session *node.Session, q *prot
 			return err
 		}
 	}
-	return s.checkGroup(ctx, q, settings)
+	return s.checkGroup(ctx, binderOfSync(ctx, session, q), q, settings)
 }
 
 // bind returns the settings of a request's group, which gets the parent if it has none.
-func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.Group, error) {
+func (s *Service) bind(ctx context.Context, by binder, q *protocol.SyncLiteRequest) (lite.Group, error) {
 	c, err := s.Meta.UseGroup(q.Group)
 	if err != nil {
 		return lite.Group{}, err
 	}
 	settings := lite.GroupOf(c.Attributes)
-	if err := s.checkGroup(ctx, q, settings); err != nil {
+	if err := s.checkGroup(ctx, by, q, settings); err != nil {
 		return lite.Group{}, err
 	}
 	if settings.Parent == "" {
-		done, err := s.beginBinding(ctx, q.Group, q.Topic)
+		done, err := s.beginBinding(ctx, by, q.Group, q.Topic)
 		if err != nil {
 			return lite.Group{}, err
 		}
@@ -150,13 +150,13 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 }
 
 // checkGroup refuses a request that a group with the given settings cannot serve.
-func (s *Service) checkGroup(ctx context.Context, q *protocol.SyncLiteRequest, settings lite.Group) error {
+func (s *Service) checkGroup(ctx context.Context, by binder, q *protocol.SyncLiteRequest, settings lite.Group) error {
 	switch {
 	case settings.Parent == "":
 		if err := s.checkTakeover(ctx, q); err != nil {
 			return err
 		}
-		if err := s.checkBinding(ctx, q.Group, q.Topic); err != nil {
+		if err := s.checkBinding(ctx, by, q.Group, q.Topic); err != nil {
 			return err
 		}
 	case settings.Parent != q.Topic:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
@@ -42,20 +43,21 @@ func (s *Service) saveReaders() error {
 
 // PrepareBinding precedes an update of a group. It checks the next parent, which may be "", and reports what the group loses.
 // Unless it fails, the caller calls done after the update.
-func (s *Service) PrepareBinding(ctx context.Context, group, parent string) (done func(), _ error) {
+func (s *Service) PrepareBinding(ctx context.Context, session *node.Session, group, parent string) (done func(), _ error) {
 	if !s.IsBound(group, parent) { // first, because the cleaner may drop entries of lite topics while it waits
 		if err := s.checkRoom(ctx, group, parent); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.checkBinding(ctx, group, parent); err != nil {
+	by := binderOf(ctx, session, parent)
+	if err := s.checkBinding(ctx, by, group, parent); err != nil {
 		return nil, err
 	}
-	return s.beginBinding(ctx, group, parent)
+	return s.beginBinding(ctx, by, group, parent)
 }
 
 // beginBinding follows checkBinding. Unless it fails, the caller calls done after the binding.
-func (s *Service) beginBinding(ctx context.Context, group, parent string) (done func(), _ error) {
+func (s *Service) beginBinding(ctx context.Context, by binder, group, parent string) (done func(), _ error) {
 	resume, err := s.keepLiteBacklog(ctx, group, parent)
 	if err != nil {
 		return nil, err
@@ -67,7 +69,7 @@ func (s *Service) beginBinding(ctx context.Context, group, parent string) (done 
 			remove()
 			resume()
 		}
-		if err := cmp.Or(s.recheckBinding(ctx, group, parent), s.saveReaders()); err != nil {
+		if err := cmp.Or(s.recheckBinding(ctx, by, group, parent), s.saveReaders()); err != nil {
 			done()
 			return nil, err
 		}
@@ -96,21 +98,21 @@ func (s *Service) keepLiteBacklog(ctx context.Context, group, parent string) (re
 }
 
 // recheckBinding repeats checkBinding for the sends that it may have missed.
-func (s *Service) recheckBinding(ctx context.Context, group, parent string) error {
+func (s *Service) recheckBinding(ctx context.Context, by binder, group, parent string) error {
 	if !s.skipsUnnamed(parent, s.leavers.of(parent)...) {
 		return nil
 	}
 	if err := s.Replica.AwaitDispatched(ctx); err != nil {
 		return err
 	}
-	return s.checkBinding(ctx, group, parent)
+	return s.checkBinding(ctx, by, group, parent)
 }
 
-func (s *Service) checkBinding(ctx context.Context, group, parent string) (err error) {
+func (s *Service) checkBinding(ctx context.Context, by binder, group, parent string) (err error) {
 	if parent == "" || s.IsBound(group, parent) {
 		return nil
 	}
-	if err := s.checkBacklog(group, parent); err != nil {
+	if err := cmp.Or(s.checkBacklog(group, parent), s.checkBinder(by, group, parent)); err != nil {
 		return err
 	}
 	refuses, found := s.Meta.Durable() && s.skipsUnnamed(parent, append(s.leavers.of(parent), group)...), false

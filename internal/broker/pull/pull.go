@@ -56,7 +56,7 @@ type Handlers struct {
 // New registers the handlers with mux.
 func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
 	h := &Handlers{Config: cfg, env: env}
-	node.Handle(mux, h.pull, access.Consume)
+	node.Handle(mux, h.pull, access.Typed(access.Pull))
 	node.Handle(mux, h.checkClientConfig, access.Consume, node.NoLease)
 	return h
 }

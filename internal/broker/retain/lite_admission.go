@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -42,6 +43,6 @@ func (p *Policy) AdmitLiteGroup(ctx context.Context, group, parent string, joini
 	if full.Max > 0 { // the shares grow with the limit
 		enlarge = fmt.Sprintf("raise BrokerConfig.MaxBytes by %d KiB", missingKiB*5/4+64)
 	}
-	return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s has no room for the offsets of consumer group %s in the lite topics of %s: %s, or %s",
-		protocol.RemarkDiskFull, p.Env.Name, group, parent, enlarge, remedy)
+	return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s %s offsets of consumer group %s in the lite topics of %s: %s, or %s",
+		protocol.RemarkDiskFull, p.Env.Name, remark.NoRoom, group, parent, enlarge, remedy)
 }

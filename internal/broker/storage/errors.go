@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
 	"github.com/pocketmq/pocketmq/internal/text/size"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -32,11 +33,11 @@ func (s *Storage) Refusal(err error) string {
 	case !ok:
 		return err.Error() + "; reads continue"
 	case full.Oversized && full.Max > 0:
-		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes more than its %s "+
-			"(BrokerConfig.MaxBytes); send less at once, or raise the limit", s.cfg.Broker, size.MiB(full.Max))
+		return fmt.Sprintf("%s %s: storing, delivering and retrying it takes more than its %s "+
+			"(BrokerConfig.MaxBytes); send less at once, or raise the limit", s.cfg.Broker, remark.Oversized, size.MiB(full.Max))
 	case full.Oversized:
-		return fmt.Sprintf("%s refuses this send, also when it is empty: storing, delivering and retrying it takes %s free on %s; "+
-			"send less at once, or free disk space", s.cfg.Broker, size.MiB(full.Min), full.Dir)
+		return fmt.Sprintf("%s %s: storing, delivering and retrying it takes %s free on %s; "+
+			"send less at once, or free disk space", s.cfg.Broker, remark.Oversized, size.MiB(full.Min), full.Dir)
 	}
 	why := s.hooks.Load().WhyFull()
 	text := limitRefusal(full, why)
