@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -71,5 +72,8 @@ func (s *Store) Deficits() (ofDisk, ofMaxBytes bool) {
 // freeBytes is the default of Config.FreeBytes.
 func freeBytes(dir string) (int64, error) {
 	disk, err := vfs.DiskSpace(dir)
+	if err == nil && disk.Total == 0 { // as on ramfs
+		return 0, fmt.Errorf("the file system of %s reports no size", dir)
+	}
 	return disk.Free, err
 }
