@@ -106,7 +106,7 @@ func tlsOptions(t *testing.T, keys string) map[string]string {
 
 func TestAnEncryptedKeyIsDecrypted(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"rc4", "3des", "aes", "plain"} {
+	for _, name := range []string{"rc4", "3des", "aes", "java-sha256", "java-sha512", "plain"} {
 		keys := "tls.server.certPath=DIR/cert.pem tls.server.keyPath=DIR/" + name + ".key"
 		code, output := runScript(t, tlsOptions(t, keys+" tls.server.keyPassword=123456"), "mqnamesrv", "-p")
 		assert.Equal(t, command.ExitClean, code, output)
@@ -181,7 +181,7 @@ func FuzzParseToolAccount(f *testing.F) {
 }
 
 func FuzzDecryptKey(f *testing.F) {
-	for _, name := range []string{"rc4", "3des", "aes"} {
+	for _, name := range []string{"rc4", "3des", "aes", "java-sha256"} {
 		content, err := os.ReadFile("testdata/tls/" + name + ".key")
 		require.NoError(f, err)
 		block, _ := pem.Decode(content)
