@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -229,6 +230,24 @@ func TestBrokerCommands(t *testing.T) {
 		o.ok("broker enable-writes broker-a")
 		assert.Contains(o, o.ok("send orders 1 2 3 4"), "broker-a")
 	})
+}
+
+func TestSendDecodesLinesByTheirByteOrderMark(t *testing.T) {
+	for name, input := range map[string]string{
+		"UTF-8":    "\ufeffa\r\n\u4e0a\n",
+		"UTF-16LE": "\xff\xfea\x00\r\x00\n\x00\x0a\x4e\n\x00",
+		"UTF-16BE": "\xfe\xff\x00a\x00\n\x4e\x0a",
+		"UTF-32LE": "\xff\xfe\x00\x00a\x00\x00\x00\n\x00\x00\x00\x0a\x4e\x00\x00",
+		"UTF-32BE": "\x00\x00\xfe\xff\x00\x00\x00a\x00\x00\x00\n\x00\x00\x4e\x0a",
+	} {
+		t.Run(name, func(t *testing.T) {
+			operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
+				in := iotest.OneByteReader(strings.NewReader(input))
+				assert.Zero(o, o.runWith(o.Context(), in, "send", "orders").code)
+				assert.Equal(o, "a\n\u4e0a\n", o.ok("consume orders --body"))
+			})
+		})
+	}
 }
 
 func TestSendTakesArgumentsLinesAndFiles(t *testing.T) {

@@ -2,7 +2,6 @@ package operate
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +22,8 @@ import (
 const sendHelp = `Sends each BODY as one message. Without one it sends each line of standard input
 that is not empty, or with --file a whole file. It prints each message's
 BROKER/QUEUE@OFFSET and ID, and stops at the first failure. Put -- before a body
-that starts with a dash.
+that starts with a dash. Lines after a UTF-16 or UTF-32 byte order mark are sent
+as UTF-8.
 
 A broker with auto-creation creates an unknown topic, which send reports on
 standard error.`
@@ -179,7 +179,9 @@ func bodies(ctx context.Context, env *command.Env, file string, args []string) i
 			if env.Terminal {
 				fmt.Fprintln(env.Err, "type one message per line; Ctrl-D ends")
 			}
-			yieldLines(in, yield)
+			if err := yieldLines(in, yield); err != nil {
+				yield(nil, fmt.Errorf("read standard input: %w", err))
+			}
 		}
 	}
 }
@@ -200,21 +202,20 @@ func readBody(in io.Reader, file string) ([]byte, error) {
 	return body, err
 }
 
-func yieldLines(in interruptible, yield func([]byte, error) bool) {
-	lines := bufio.NewScanner(in)
+// yieldLines returns the error of a read.
+func yieldLines(in io.Reader, yield func([]byte, error) bool) error {
+	text, err := decodeMarked(in)
+	if err != nil {
+		return err
+	}
+	lines := bufio.NewScanner(text)
 	lines.Buffer(nil, maxBodyBytes)
-	for first := true; lines.Scan() && lines.Err() == nil; first = false { // after an error the line is incomplete
-		line := lines.Bytes()
-		if first {
-			line = bytes.TrimPrefix(line, []byte("\ufeff"))
-		}
-		if len(line) > 0 && !yield(line, nil) {
-			return
+	for lines.Scan() && lines.Err() == nil { // after an error the line is incomplete
+		if line := lines.Bytes(); len(line) > 0 && !yield(line, nil) {
+			return nil
 		}
 	}
-	if err := lines.Err(); err != nil {
-		yield(nil, fmt.Errorf("read standard input: %w", err))
-	}
+	return lines.Err()
 }
 
 // interruptible lets a signal end a blocked read. The abandoned read ends with the process.
