@@ -228,6 +228,9 @@ func (s *service) messageOf(m *message.Ext, namespace string) *pb.Message {
 			user[text(name)] = text(value)
 		}
 	}
+	if m.ShardingKey != "" {
+		user[message.PropShardingKey] = text(m.ShardingKey)
+	}
 	if m.TransactionID != "" {
 		user[message.PropTransactionID] = text(m.TransactionID)
 	}
@@ -235,7 +238,7 @@ func (s *service) messageOf(m *message.Ext, namespace string) *pb.Message {
 		sys.DeadLetterQueue = &pb.DeadLetterQueue{Topic: text(origin), MessageId: text(cmp.Or(m.Property(message.PropDLQOriginMessage), m.MsgID))}
 	}
 	if s.policy.ApacheFields {
-		for _, name := range [...]string{message.PropShardingKey, message.PropTraceContext, message.PropTransactionCheckTimes, message.PropCheckImmunityTime} {
+		for _, name := range [...]string{message.PropTraceContext, message.PropTransactionCheckTimes, message.PropCheckImmunityTime} {
 			if value := m.Property(name); value != "" {
 				user[name] = text(value)
 			}

@@ -45,6 +45,7 @@ func TestAMessageKeepsItsFields(t *testing.T) {
 		stored, got := mqtest.Messages(c, c.Cluster, "T")[0], c.receiveOne()
 		assert.Equal(c, pocketmq.Message{Topic: "T", Tag: "paid", Keys: []string{"a", "b"}, ShardingKey: "key", Properties: sent.UserProperties, Body: []byte("body")}, stored.Message)
 		want := proto.CloneOf(sent)
+		want.UserProperties["__SHARDINGKEY"] = "key"
 		p := want.SystemProperties
 		want.Body, p.BodyEncoding, p.MessageType, p.DeliveryAttempt = []byte("body"), pb.Encoding_IDENTITY, pb.MessageType_FIFO, new(int32(1))
 		p.BodyDigest = &pb.Digest{Type: pb.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(want.Body))}
