@@ -3,6 +3,7 @@ package namesrv
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -87,6 +88,8 @@ func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 		s.tasks.Stop(nil)
 		return nil, err
 	}
+	at, _ := netip.ParseAddrPort(s.Addr()) // a listener's address is an IP literal with a port
+	s.settings.port.Set(int(at.Port()))
 	s.tasks.Go(s.expireLoop)
 	cfg.Log.Info("name server started", "addr", s.Addr())
 	return s, nil

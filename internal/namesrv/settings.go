@@ -2,6 +2,7 @@ package namesrv
 
 import (
 	"context"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -22,6 +23,7 @@ type liveSettings struct {
 
 	allTopicList, topicLists, notifyMinID, orderConf atomic.Bool
 
+	port        settings.Value[int] // set once the server listens
 	scan        settings.Value[time.Duration]
 	scanChanged chan struct{} // capacity 1: the expiry loop has to reset its timer
 }
@@ -41,6 +43,7 @@ func newSettings(cfg Config) *liveSettings {
 
 		"enableAllTopicList":       settings.Flag(&s.allTopicList),
 		"enableTopicList":          settings.Flag(&s.topicLists),
+		"listenPort":               {Get: func() string { return strconv.Itoa(s.port.Get()) }},
 		"notifyMinBrokerIdChanged": settings.Flag(&s.notifyMinID),
 		"orderMessageEnable":       settings.Flag(&s.orderConf),
 		"scanNotActiveBrokerInterval": settings.Number(time.Millisecond, (24 * time.Hour).Milliseconds(), s.scan.Get, func(d time.Duration) {

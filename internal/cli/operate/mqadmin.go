@@ -97,6 +97,12 @@ func (m *mqadmin) defineCluster(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&m.cluster, "clusterName", "c", "", "use the brokers of the cluster `NAME` (default: all)")
 }
 
+// defineClusterWithAlias is for the commands in which RocketMQ has another long name for -c.
+func (m *mqadmin) defineClusterWithAlias(cmd *cobra.Command) {
+	m.defineCluster(cmd)
+	cmd.Flags().StringVar(&m.cluster, "cluster", "", "the same as -c `NAME`")
+}
+
 // run calls act in a session in which a change replaces what exists. It waits for servers that are
 // starting, because a fixture's first call follows the container's start at once.
 func (m *mqadmin) run(ctx context.Context, act func(context.Context, *Session) error) error {
@@ -146,8 +152,8 @@ var (
 
 // locateBroker returns the settings of the broker of -b. Its first success is errReopen. Later sessions
 // reach the broker at -b, because its address in the routes is often meant for another host. They use
-// its name servers unless others are given, and with always in addition to those.
-func (m *mqadmin) locateBroker(ctx context.Context, s *Session, always bool) (map[string]string, error) {
+// its name servers unless others are given.
+func (m *mqadmin) locateBroker(ctx context.Context, s *Session) (map[string]string, error) {
 	settings, err := s.Admin.BrokerSettings(ctx, m.broker)
 	if err != nil || m.redirect.To != "" {
 		return settings, err
@@ -155,13 +161,8 @@ func (m *mqadmin) locateBroker(ctx context.Context, s *Session, always bool) (ma
 	m.redirect.From = net.JoinHostPort(settings["brokerIP1"], settings["listenPort"])
 	m.redirect.To = m.broker
 	given := m.NameServers != nil || m.Env.Vars["NAMESRV_ADDR"] != ""
-	switch {
-	case settings["namesrvAddr"] == "":
-	case !given:
+	if !given && settings["namesrvAddr"] != "" {
 		m.NameServers = format.SplitList(settings["namesrvAddr"])
-	case always:
-		all := slices.Concat(s.NameServers, format.SplitList(settings["namesrvAddr"]))
-		m.NameServers = slices.Compact(slices.Sorted(slices.Values(all)))
 	}
 	return nil, errReopen
 }
@@ -176,7 +177,7 @@ func (m *mqadmin) masters(ctx context.Context, s *Session) ([]pocketmq.BrokerDat
 func (m *mqadmin) selectMasters(ctx context.Context, s *Session) (groups []pocketmq.BrokerData, others bool, err error) {
 	var name string
 	if m.broker != "" {
-		settings, err := m.locateBroker(ctx, s, false)
+		settings, err := m.locateBroker(ctx, s)
 		if err != nil {
 			return nil, false, err
 		}
@@ -369,7 +370,12 @@ func (m *mqadmin) deleteSubGroup() *cobra.Command {
 			if err == nil && m.broker == "" { // with -b, RocketMQ keeps them too
 				err = s.Admin.DeleteTopic(ctx, message.DLQTopic(group))
 			}
-			return m.succeeded(err, "delete subscription group ["+strings.ReplaceAll(group, "%", "%%")+"] from broker [%s] success.", groups)
+			literal := strings.NewReplacer("%", "%%").Replace
+			text := "delete subscription group [" + literal(group) + "] from broker [%s]"
+			if m.broker == "" && m.cluster != "" {
+				text += " in cluster [" + literal(format.Escaped(m.cluster)) + "]"
+			}
+			return m.succeeded(err, text+" success.", groups)
 		})
 	m.defineTarget(cmd)
 	cmd.Flags().StringVarP(&group, "groupName", "g", "", "the group's `NAME`")

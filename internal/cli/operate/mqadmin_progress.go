@@ -79,7 +79,7 @@ func (m *mqadmin) topicStatus() *cobra.Command {
 			return s.Show(nil, t)
 		})
 	cmd.Flags().StringVarP(&topic, "topic", "t", "", "the topic's `NAME`")
-	m.defineCluster(cmd)
+	m.defineClusterWithAlias(cmd)
 	return cmd
 }
 
@@ -103,7 +103,7 @@ func (m *mqadmin) consumerProgress() *cobra.Command {
 	cmd.Flags().StringVarP(&p.group, "groupName", "g", "", "list the queues of the group `NAME` (default: a line for each group)")
 	cmd.Flags().StringVarP(&p.topic, "topicName", "t", "", "count only the topic `NAME`")
 	boolFlag(cmd, "showClientIP", "s", "name each queue's consumer (default: false)", func(on bool) { p.withClients = on })
-	m.defineCluster(cmd)
+	m.defineClusterWithAlias(cmd)
 	return cmd
 }
 
@@ -136,7 +136,14 @@ func (p progressFlags) showGroups(ctx context.Context, s *Session) error {
 
 func (p progressFlags) showQueues(ctx context.Context, s *Session) error {
 	queues, err := p.lag(ctx, s, p.group)
+	if err == nil && len(queues) == 0 && p.topic != "" {
+		queues, err = unreadQueues(ctx, s, p.topic)
+	}
 	if err != nil {
+		return err
+	}
+	if len(queues) == 0 { // scripts take a total of 0 to mean that the consumer has finished
+		_, err := fmt.Fprintf(s.Env.Err, "pocketmq mqadmin: the lag of group %s is unknown until it consumes: check its name, or name an existing topic with -t\n", p.group)
 		return err
 	}
 	clientColumn := ""
@@ -161,6 +168,19 @@ func (p progressFlags) showQueues(ctx context.Context, s *Session) error {
 	}
 	totals := format.NewTable("").Add(fmt.Sprint("Consume Diff Total: ", lag)).Add(fmt.Sprint("Consume Inflight Total: ", inFlight))
 	return s.Show(nil, t, totals)
+}
+
+// unreadQueues returns the lag of a group that has not started in a topic. An unknown topic has no queues.
+func unreadQueues(ctx context.Context, s *Session, topic string) ([]pocketmq.QueueLag, error) {
+	stats, err := s.Admin.TopicStats(ctx, topic)
+	if errors.Is(err, pocketmq.ErrNoRoute) {
+		return nil, nil
+	}
+	var queues []pocketmq.QueueLag
+	for _, q := range slices.SortedFunc(maps.Keys(stats), pocketmq.MessageQueue.Compare) {
+		queues = append(queues, pocketmq.QueueLag{Queue: q, Committed: -1, Max: stats[q].MaxOffset, Lag: stats[q].MaxOffset - stats[q].MinOffset})
+	}
+	return queues, err
 }
 
 // clientsByQueue returns the part of each queue's client ID before the @, which Java's clients set to their IP address.

@@ -26,6 +26,8 @@ func (m *mqadmin) queryMsgByID() *cobra.Command {
 	})
 	cmd.Flags().StringVarP(&ids, "msgId", "i", "", "message or offset `IDS`, separated by commas")
 	cmd.Flags().StringVarP(&topic, "topic", "t", "", "search the topic `NAME` for a message ID (default: all)")
+	m.defineClusterWithAlias(cmd)
+	fixedFlag(cmd, "bodyFormat", "f", "UTF-8")
 	return cmd
 }
 

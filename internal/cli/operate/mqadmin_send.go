@@ -16,8 +16,8 @@ func (m *mqadmin) sendMessage() *cobra.Command {
 	var queue pocketmq.MessageQueue
 	var body, keys, tag string
 	cmd := m.command("sendMessage", "send a message", "-t orders -p hello", "send", []string{"t", "p"}, func(ctx context.Context, s *Session) error {
-		if (queue.BrokerName == "") != (queue.QueueID < 0) {
-			return command.Usagef("-b and -i require each other")
+		if queue.BrokerName == "" && queue.QueueID >= 0 {
+			return command.Usagef("-i requires -b")
 		}
 		result, err := sendOne(ctx, s, queue, &pocketmq.Message{Topic: queue.Topic, Body: []byte(body), Tag: tag, Keys: strings.Fields(keys)})
 		if result == nil {
@@ -32,8 +32,8 @@ func (m *mqadmin) sendMessage() *cobra.Command {
 	flags.StringVarP(&body, "body", "p", "", "the message's `TEXT`")
 	flags.StringVarP(&keys, "key", "k", "", "its `KEYS`, separated by spaces")
 	flags.StringVarP(&tag, "tags", "c", "", "its `TAG`")
-	flags.StringVarP(&queue.BrokerName, "broker", "b", "", "send to the broker group `NAME`; requires -i")
-	flags.IntVarP(&queue.QueueID, "qid", "i", -1, "send to its queue `ID`")
+	flags.StringVarP(&queue.BrokerName, "broker", "b", "", "send to the broker group `NAME`")
+	flags.IntVarP(&queue.QueueID, "qid", "i", -1, "send to its queue `ID` instead of the first")
 	fixedFlag(cmd, "msgTraceEnable", "m", "false")
 	return cmd
 }
@@ -48,5 +48,6 @@ func sendOne(ctx context.Context, s *Session, queue pocketmq.MessageQueue, m *po
 	if queue.BrokerName == "" {
 		return p.Send(ctx, m)
 	}
+	queue.QueueID = max(queue.QueueID, 0)
 	return p.SendTo(ctx, queue, m)
 }
