@@ -83,7 +83,7 @@ func startProxy(t *testing.T, javaOptions, jsonMembers string, args ...string) (
 	})
 	ready := regexp.MustCompile(`rocketmq-proxy startup successfully, on port (\d+)\n$`).FindStringSubmatch(<-out)
 	require.NotNil(t, ready, errs.String())
-	second := regexp.MustCompile(`remotingListenPort (\d+) serves only gRPC`).FindStringSubmatch(errs.String())
+	second := regexp.MustCompile(`remotingListenPort (\d+) serves `).FindStringSubmatch(errs.String())
 	require.NotNil(t, second, errs.String())
 	content, err := os.ReadFile(filepath.Join(home, "logs", "rocketmqlogs", "proxy.log"))
 	require.NoError(t, err)

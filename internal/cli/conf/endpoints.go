@@ -19,6 +19,7 @@ import (
 type GRPCFlags struct {
 	Addr        netip.AddrPort   // invalid = no endpoint
 	SecondAddr  netip.AddrPort   // of a script: the other port of RocketMQ's proxy
+	SecondHost  string           // of a script: where remoting clients reach that port
 	Certificate *tls.Certificate // of a script: it replaces the servers'; nil = none
 	Strict      bool
 	JumpHash    bool

@@ -15,6 +15,7 @@ import (
 	"github.com/titanous/json5"
 
 	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
 
@@ -59,6 +60,10 @@ func (l *Launch) ReadProxy(file string) (Proxy, error) {
 	p, err := ParseProxy(path, data)
 	if err != nil {
 		return Proxy{}, err
+	}
+	if err := dropin.CheckHost(p.GRPC.SecondHost); err != nil && p.GRPC.SecondHost != "" { // gRPC clients do not need it
+		p.Notes = append(p.Notes, fmt.Sprintf("%s: ignoring remotingAccessAddr, which %v", path, err))
+		p.GRPC.SecondHost = ""
 	}
 	if err := p.loadCertificate(filepath.Join(root, "conf", "tls")); err != nil { // earlier releases start with such a file
 		p.Notes = append(p.Notes, fmt.Sprintf("%s: ignoring tlsCertPath and tlsKeyPath: %v", path, truncate.Error(err)))
@@ -134,6 +139,10 @@ func (p *Proxy) keys() []Key {
 	return []Key{
 		portKey("grpcServerPort", &p.GRPC.Addr),
 		portKey("remotingListenPort", &p.GRPC.SecondAddr),
+		{Name: "remotingAccessAddr", set: func(text string) error {
+			p.GRPC.SecondHost = text
+			return nil
+		}},
 		pathKey("brokerConfigPath", &p.BrokerFile),
 		negatedKey("tlsTestModeEnable", &p.ownCertificate),
 		pathKey("tlsCertPath", &p.certFile),

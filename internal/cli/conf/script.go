@@ -12,12 +12,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/dropin"
 	"github.com/pocketmq/pocketmq/internal/text/truncate"
 )
+
+// lookupLimit limits the lookup of brokerIP1, because an isolated container's DNS server may not respond.
+const lookupLimit = time.Second
 
 // Script is the command line of RocketMQ's script mqnamesrv or mqbroker. It has that script's
 // defaults: all interfaces, fixed ports, and data below the home directory.
@@ -154,7 +158,10 @@ func (f *Flags) addBrokerDefaults(ctx context.Context, l *Launch, sec *section) 
 	if err := dropin.CheckHost(f.RouteHost); err != nil {
 		return fmt.Errorf("%s: brokerIP1=%s %w", sec.origin, truncate.Name(f.RouteHost), err)
 	}
-	if _, err := format.ParseHost(ctx, f.RouteHost); err != nil { // only clients need to know the name
+	f.GRPC.SecondHost = cmp.Or(f.GRPC.SecondHost, own)
+	lookup, cancel := context.WithTimeout(ctx, lookupLimit)
+	defer cancel()
+	if _, err := format.ParseHost(lookup, f.RouteHost); err != nil { // only clients need to know the name
 		sec.set("brokerIP1", "")
 	}
 	sec.setDefault("brokerIP1", own)

@@ -30,6 +30,29 @@ func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg 
 	if err != nil {
 		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.Addr, err)
 	}
+	host := g.Addr.Addr()
+	if host.IsUnspecified() {
+		host = cmp.Or(advertise, host)
+	}
+	addr := netip.AddrPortFrom(host, listener.Addr().(*net.TCPAddr).AddrPort().Port())
+	server, err := serveGRPC(ctx, listener, g, c, cfg, addr.String())
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("-grpc %v: %w", g.Addr, err), listener.Close())
+	}
+	return server, nil
+}
+
+// shareGRPC is startGRPC for the port of -listen, which clients reach at addr.
+func (run *Servers) shareGRPC(ctx context.Context, g *conf.GRPCFlags, cfg grpcproxy.Config, addr string) (*grpcServer, error) {
+	server, err := serveGRPC(ctx, run.port.GRPC(), g, run.cluster, cfg, addr)
+	if err != nil {
+		return nil, fmt.Errorf("gRPC on the port of -listen: %w", err)
+	}
+	return server, nil
+}
+
+// serveGRPC is startGRPC for an open listener, which clients reach at addr.
+func serveGRPC(ctx context.Context, listener net.Listener, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg grpcproxy.Config, addr string) (*grpcServer, error) {
 	cfg.Listener = listener
 	cfg.Strict = g.Strict
 	cfg.JumpHash = g.JumpHash
@@ -39,23 +62,7 @@ func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg 
 	}
 	server, err := grpcproxy.Start(context.WithoutCancel(ctx), c, cfg)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("-grpc %v: %w", g.Addr, err), listener.Close())
-	}
-	host := g.Addr.Addr()
-	if host.IsUnspecified() {
-		host = cmp.Or(advertise, host)
-	}
-	return &grpcServer{server: server, addr: netip.AddrPortFrom(host, listener.Addr().(*net.TCPAddr).AddrPort().Port()).String()}, nil
-}
-
-// shareGRPC is startGRPC for the port of -listen, which clients reach at addr.
-func (run *Servers) shareGRPC(ctx context.Context, g *conf.GRPCFlags, cfg grpcproxy.Config, addr string) (*grpcServer, error) {
-	cfg.Listener = run.port.GRPC()
-	cfg.Strict = g.Strict
-	cfg.JumpHash = g.JumpHash
-	server, err := grpcproxy.Start(context.WithoutCancel(ctx), run.cluster, cfg)
-	if err != nil {
-		return nil, fmt.Errorf("gRPC on the port of -listen: %w", err)
+		return nil, err
 	}
 	return &grpcServer{server: server, addr: addr}, nil
 }

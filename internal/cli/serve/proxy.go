@@ -30,7 +30,8 @@ func ProxyScript(env *command.Env) *cobra.Command {
 		Use: "mqproxy", Short: "serve gRPC as Apache RocketMQ's image does", Example: "  pocketmq mqproxy -h", Args: command.WantArgs(),
 		Long: "Stands in for Apache RocketMQ's script of this name in the container image. It\n" +
 			"serves gRPC on all interfaces, for brokers without access control.\n" +
-			"Other brokers need mqbroker --enable-proxy.",
+			"Other brokers need mqbroker --enable-proxy. With that or -pm local, port 8080\n" +
+			"also serves remoting clients.",
 		Annotations: map[string]string{command.ExitCodes: scriptExitCodes},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			launch := conf.NewLaunch(env.Vars)
@@ -48,6 +49,9 @@ func ProxyScript(env *command.Env) *cobra.Command {
 			}
 			if sc.File != "" || proxy.BrokerFile != "" {
 				proxy.Notes = append(proxy.Notes, "a broker's file has an effect only with -pm local")
+			}
+			if proxy.GRPC.SecondHost != "" {
+				proxy.Notes = append(proxy.Notes, "remotingAccessAddr has an effect only with -pm local")
 			}
 			if sc.NameServers != "" {
 				proxy.NameServers = sc.NameServers
@@ -83,7 +87,7 @@ func runProxy(ctx context.Context, env *command.Env, launch *conf.Launch, proxy 
 	if err != nil {
 		return err
 	}
-	grpc.addSecondPort(ctx, proxy.GRPC, nil, cfg, note)
+	grpc.addSecondPort(ctx, proxy.GRPC, cfg, note)
 	writeBootLog(home, proxyLog, grpc.bootLine(), note)
 	_, err = fmt.Fprint(env.Out, grpc.bootLine())
 	if err == nil {
@@ -105,20 +109,24 @@ func defineWithLongName(cmd *cobra.Command, v *string, short, long, usage string
 	cmd.Flags().StringVar(v, long, "", "the same as -"+short)
 }
 
-// addSecondPort also serves gRPC where RocketMQ's proxy serves both protocols. Other programs often
-// have that port, so a failure is only a warning.
-func (e *grpcServer) addSecondPort(ctx context.Context, g conf.GRPCFlags, c *pocketmq.Cluster, cfg grpcproxy.Config, note func(string, ...any)) {
+// addSecondPort is openProxyPort for a proxy without a broker, which serves only gRPC.
+func (e *grpcServer) addSecondPort(ctx context.Context, g conf.GRPCFlags, cfg grpcproxy.Config, note func(string, ...any)) {
 	if g.SecondAddr.Port() == e.port() {
 		return
 	}
 	g.Addr = g.SecondAddr
-	second, err := startGRPC(ctx, &g, c, cfg, netip.Addr{})
+	second, err := startGRPC(ctx, &g, nil, cfg, netip.Addr{})
 	if err != nil {
-		note("remotingListenPort %d is not served: %v", g.Addr.Port(), cmp.Or(errors.Unwrap(err), err))
+		noteUnserved(note, g.Addr, cmp.Or(errors.Unwrap(err), err))
 		return
 	}
 	e.second = second
-	note("remotingListenPort %d serves only gRPC: give remoting clients a name server's address", second.port())
+	note("remotingListenPort %d serves only gRPC: give remoting clients a name server's address, or use -pm local", second.port())
+}
+
+// noteUnserved reports a failure of the second port. Other programs often have that port, so it is only a warning.
+func noteUnserved(note func(string, ...any), at netip.AddrPort, err error) {
+	note("remotingListenPort %d is not served: %v", at.Port(), err)
 }
 
 func (e *grpcServer) port() uint16 { return netip.MustParseAddrPort(e.addr).Port() }

@@ -208,8 +208,9 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(fo
 	} else if f.GRPC.Addr.IsValid() {
 		grpc, err = startGRPC(ctx, &f.GRPC, run.cluster, grpcConfig(s, run, log), s.Advertise)
 	}
+	var second *proxyPort
 	if err == nil && f.GRPC.SecondAddr.IsValid() {
-		grpc.addSecondPort(ctx, f.GRPC, run.cluster, grpcConfig(s, run, log), note)
+		second = run.openProxyPort(ctx, &f.GRPC, grpc, s.Brokers[0], grpcConfig(s, run, log), note)
 	}
 	var web *webServer
 	if err == nil && f.HTTP.Addr.IsValid() {
@@ -232,7 +233,8 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(fo
 	if f.Log == slog.LevelWarn { // servers losing each other is expected now
 		level.Set(slog.LevelError)
 	}
-	return errors.Join(err, grpc.close(), run.stop(context.WithoutCancel(ctx)))
+	ctx = context.WithoutCancel(ctx)
+	return errors.Join(err, second.close(ctx), grpc.close(), run.stop(ctx))
 }
 
 // WarnOfSettings reports what the ready lines would hide.

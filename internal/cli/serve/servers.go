@@ -40,6 +40,8 @@ type Servers struct {
 	brokers     []*pocketmq.Broker
 	watches     []*registrationWatch // of brokers
 	transport   pocketmq.Transport
+	sharer      listen.Sharer // the TCP transport below transport
+	own         *ownBroker    // nil except for a script
 	links       *linkfault.Table
 	locks       datadir.Locks
 	chaos       *chaos.Engine // nil except for mqbroker
@@ -65,6 +67,8 @@ func startServers(ctx context.Context, f *conf.Flags, s *conf.Settings, port *li
 	dir, transport := cmp.Or(s.Process.Dir, run.tempDir), run.transport
 	if f.IsScript() {
 		ctx = run.prepareScript(ctx, f, s, log)
+		run.own = &ownBroker{Transport: transport}
+		transport = run.own
 	}
 	ctx = startopt.With(ctx, func(o *startopt.Options) { o.Locks = &run.locks })
 	if !s.AsCluster {
@@ -79,9 +83,10 @@ func startServers(ctx context.Context, f *conf.Flags, s *conf.Settings, port *li
 func (run *Servers) setTransport(s *conf.Settings, port *listen.PortConfig) {
 	tcp := pocketmq.TCPWith(s.TCP)
 	run.transport, run.links = tcp, linksOf(tcp)
+	run.sharer = tcp.(listen.Sharer)
 	switch {
 	case port != nil:
-		run.port = tcp.(listen.Sharer).SharePort(*port)
+		run.port = run.sharer.SharePort(*port)
 		run.transport = forwarded{run.port, port.Advertised}
 	case s.Port.Advertised != 0:
 		run.transport = forwarded{tcp, netip.AddrPortFrom(s.Advertise, s.Port.Advertised).String()}
