@@ -21,28 +21,30 @@ from rocketmq.v5.util import Misc
 Misc._Misc__LOCAL_IP = "127.0.0.1"
 
 
-def order(body: str) -> Message:
+def new_message(topic: str, body: str) -> Message:
     message = Message()
-    message.topic, message.body = "orders", body.encode()
+    message.topic = topic
+    message.body = body.encode()
     return message
 
 
 class Orders(TransactionChecker):
     def __init__(self, endpoint: str) -> None:
-        self.producer = Producer(ClientConfiguration(endpoint, Credentials()), ["orders"], self)
+        config = ClientConfiguration(endpoint, Credentials())
+        self.producer = Producer(config, ["orders", "reminders", "payments"], self)
         self.producer.startup()
 
     def place(self, body: str) -> None:
-        self.producer.send(order(body))
+        self.producer.send(new_message("orders", body))
 
     def remind(self, body: str, delay: timedelta) -> None:
-        message = order(body)
+        message = new_message("reminders", body)
         message.delivery_timestamp = int(time.time() + delay.total_seconds())
         self.producer.send(message)
 
     def pay_and_crash(self, body: str) -> None:
         """Commits its own transaction, and never tells the broker."""
-        self.producer.send(order(body), self.producer.begin_transaction())
+        self.producer.send(new_message("payments", body), self.producer.begin_transaction())
 
     def check(self, message: Message) -> TransactionResolution:
         return TransactionResolution.COMMIT

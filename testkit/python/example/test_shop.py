@@ -10,13 +10,22 @@ from shop import Billing, Orders
 
 
 @pytest.fixture
-def orders(pocketmq: PocketMQ) -> Iterator[Orders]:
+def topics(pocketmq: PocketMQ) -> None:
+    """Apache RocketMQ creates no topic for a gRPC client, and a topic takes one type of message."""
+    pocketmq.create_topic("orders", type="NORMAL")
+    pocketmq.create_topic("reminders", type="DELAY")
+    pocketmq.create_topic("payments", type="TRANSACTION")
+
+
+@pytest.fixture
+def orders(pocketmq: PocketMQ, topics: None) -> Iterator[Orders]:
     with closing(Orders(pocketmq.grpc)) as orders:
         yield orders
 
 
 @pytest.fixture
-def billing(pocketmq: PocketMQ) -> Iterator[Billing]:
+def billing(pocketmq: PocketMQ, topics: None) -> Iterator[Billing]:
+    pocketmq.create_group("billing")
     with closing(Billing(pocketmq.grpc)) as billing:
         yield billing
 
@@ -42,16 +51,16 @@ def test_bad_order_becomes_a_dead_letter(pocketmq: PocketMQ, billing: Billing) -
 def test_reminder_is_delayed(pocketmq: PocketMQ, orders: Orders) -> None:
     orders.remind("remind", timedelta(minutes=30))
     pocketmq.fast_forward(timedelta(minutes=29))
-    assert pocketmq.messages("orders") == []
+    assert pocketmq.messages("reminders") == []
     pocketmq.fast_forward(timedelta(minutes=1))
-    assert len(pocketmq.messages("orders")) == 1
+    assert len(pocketmq.messages("reminders")) == 1
 
 
 def test_a_check_commits_the_payment(pocketmq: PocketMQ, orders: Orders) -> None:
     orders.pay_and_crash("paid")
-    assert pocketmq.messages("orders") == []
+    assert pocketmq.messages("payments") == []
     pocketmq.fast_forward(timedelta(minutes=1))
-    assert pocketmq.wait_messages("orders", 1)[0].body == b"paid"
+    assert pocketmq.wait_messages("payments", 1)[0].body == b"paid"
 
 
 def test_orders_survive_an_outage(pocketmq: PocketMQ, orders: Orders) -> None:
