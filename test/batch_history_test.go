@@ -100,7 +100,7 @@ func (g *batchGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt, ti
 		switch body := string(m.Body); {
 		case strings.HasPrefix(body, "poison"):
 			return pocketmq.Done(i, pocketmq.DeadLetterFirst(errTrial))
-		case body == "hung" && timesOut && g.takeHang():
+		case body == "hung" && timesOut && g.takeHang(ctx):
 			<-ctx.Done()
 			return pocketmq.Done(i, ctx.Err())
 		}
@@ -109,9 +109,15 @@ func (g *batchGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt, ti
 	return nil
 }
 
-func (g *batchGroup) takeHang() bool {
+// takeHang lets only a call with a deadline hang second. A rewind can start a second call without one. Neither
+// would ever return, and the consumer gives such a message no third worker.
+func (g *batchGroup) takeHang(ctx context.Context) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	_, hasDeadline := ctx.Deadline()
+	if g.hangs > 0 && !hasDeadline {
+		return false
+	}
 	g.hangs++
 	return g.hangs <= 2
 }
