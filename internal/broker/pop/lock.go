@@ -47,7 +47,8 @@ type lock struct {
 }
 
 func (s *Service) lockOf(group, topic string, set laneSet) lock {
-	hash := uint32(31*message.TagHash(group) + message.TagHash(lite.Topic(topic).Owner()))
+	// With equal names the sum is 31 times their hash. An even multiple would leave stripes unused.
+	hash := uint32(30*message.TagHash(group) + message.TagHash(lite.Topic(topic).Owner()))
 	return lock{&s.stripes[hash%uint32(len(s.stripes))], set}
 }
 
