@@ -22,6 +22,7 @@ type ownerID [27]byte
 // also writes an owner ID into the file. Claim is safe for concurrent use.
 type DirLock struct {
 	file            *os.File
+	syncFile        func(*os.File) error
 	newDir, newFile bool // LockDir has created them
 
 	written sync.Once
@@ -33,7 +34,7 @@ type DirLock struct {
 // It returns [ErrInUse] if the lock is held.
 func (d FS) LockDir(dir, name string) (*DirLock, error) {
 	path := filepath.Join(dir, name)
-	l := &DirLock{newDir: IsMissing(dir), newFile: IsMissing(path)}
+	l := &DirLock{syncFile: d.SyncFile, newDir: IsMissing(dir), newFile: IsMissing(path)}
 	err := d.MkdirAll(filepath.Clean(dir), 0o750)
 	if err != nil {
 		return nil, fmt.Errorf("store: create directory %s: %w", dir, err)
@@ -64,6 +65,7 @@ func (l *DirLock) Claim() error {
 		if _, err := l.file.WriteAt(l.id[:], 0); err != nil { // a full disk must still open
 			l.id, _ = l.readID()
 		}
+		_ = l.syncFile(l.file) // only for other hosts: an NFS client may hold an unsynced write back
 	})
 	id, found := l.readID()
 	if found && id != l.id {
