@@ -255,6 +255,9 @@ func (a *appender) beginWrite(now int64, compacts bool) error {
 
 // wrote notifies the other parts of a write. rolled means that it started a file.
 func (a *appender) wrote(rolled bool) {
+	if a.cfg.SyncFlush && !a.cfg.Throwaway && !a.guard.tight.Load() { // the rule for space does not count zeros
+		a.log.WriteZerosAhead()
+	}
 	written := a.log.Written()
 	if !a.cfg.defersDispatch() {
 		a.dispatcher.dispatched.Store(written)

@@ -24,6 +24,9 @@ func (s *Store) Close() error {
 		if s.health.readOnly == nil {
 			errs = append(errs, s.log.DropPrepared())
 		}
+		if s.health.fenced.Load() == nil {
+			errs = append(errs, s.log.RemoveZeros())
+		}
 		return errors.Join(append(errs, s.closeFiles())...)
 	})
 }
@@ -51,7 +54,7 @@ func (s *Store) PowerOff() error {
 	return s.end(func() error {
 		s.stopParts(false)
 		closed := s.log.CloseFiles((*commitlog.File).CloseUnsynced)
-		return errors.Join(closed, s.extents.Close(), s.index.Close(), s.log.Disk.Tracker.PowerOff())
+		return errors.Join(closed, s.extents.Close(), s.index.Close(), s.log.Disk.Tracker.PowerOff(), s.log.RestoreZeros())
 	})
 }
 

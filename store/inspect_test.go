@@ -108,7 +108,7 @@ func TestInspectReportsEveryKindOfCorruption(t *testing.T) {
 			[]FindingKind{FindingMissing}, OpensReadOnly,
 		},
 		"torn end": {
-			func(t *testing.T, dir string, paths []string) { grow(t, paths[3], make([]byte, 50)) },
+			func(t *testing.T, dir string, paths []string) { grow(t, paths[3], append(make([]byte, 49), 1)) },
 			[]FindingKind{FindingTorn}, OpensCut,
 		},
 		"bytes behind a sealed file": {

@@ -68,7 +68,7 @@ func (rc *recovery) settle(r *commitlog.Recovery, keep int, again bool) error {
 	if b := r.Bad; b != nil {
 		rc.cut = r.Cut
 	}
-	if b := r.Bad; rc.cut > 0 { // an empty file is merely new
+	if b := r.Bad; rc.cut > 0 { // zeros or an empty file were merely unused
 		rc.cfg.Logger.Warn("store: truncated a torn write at the end of the commit log", "dir", rc.cfg.Dir, "file", r.Path(rc.log, b),
 			"position", b.Position, "byte", b.Offset, "reason", b.Reason, "records", r.Cut)
 	}

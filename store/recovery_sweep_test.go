@@ -55,6 +55,7 @@ var lives = []struct {
 	{"retention", func(c *Config) {
 		c.RetentionBytes, c.Retention, c.CleanInterval = 4*c.FileSize, time.Hour, time.Second
 	}},
+	{"zeros", func(c *Config) { c.SyncFlush, c.FileSize = true, 1<<20 }}, // smaller files get none ahead of their end
 }
 
 // ok ends the test, or a tolerant run, when there is an error.

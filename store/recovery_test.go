@@ -79,8 +79,8 @@ func TestTornWriteAtAnyByteIsTruncatedAndAppendsResume(t *testing.T) {
 			s := mustOpen(t, cfg)
 			require.NoError(t, s.Err(), what)
 			cut := 1
-			if pass == "cut" && k == to-from {
-				cut = 0 // exactly between two entries: no evidence of more
+			if k == to-from {
+				cut = 0 // nothing or zeros after an entry: no evidence of more
 			}
 			require.Equal(t, cut, s.Cut(), what)
 			require.Equal(t, []string{"m0", "m1"}, bodies(t, s, "T", 0), what)
@@ -143,7 +143,11 @@ func TestTailOfGarbageIsTruncated(t *testing.T) { // zeros parse as entries for 
 		require.NoError(t, os.WriteFile(path, append(data, tail...), 0o640))
 		s = mustOpen(t, cfg)
 		require.NoError(t, s.Err(), name)
-		assert.Equal(t, 1, s.Cut(), name)
+		cut := 1
+		if name == "zeros" {
+			cut = 0 // unused space
+		}
+		assert.Equal(t, cut, s.Cut(), name)
 		assertBodies(t, s, "T", 0, []string{"m0", "m1"})
 		put(t, s, "T", 0, "m2")
 		mustClose(t, s)

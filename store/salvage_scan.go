@@ -33,7 +33,7 @@ type logScan struct {
 type scannedFile struct {
 	path string
 	base int64
-	size int64 // bytes on disk
+	size int64 // bytes on disk, without unused zeros
 
 	header     commitlog.Header
 	headerSize int // bytes of the header entry; 0 if it is invalid
@@ -86,6 +86,10 @@ func (s *logScan) read(ctx context.Context, files []commitlog.FoundFile, progres
 		}
 		found := scanLogFile(data, f.Path, f.Base, limit, s)
 		found.size, found.unread = f.DiskSize, unread
+		hasUnsyncedRest := i+1 == len(files) && found.next > s.synced
+		if hasUnsyncedRest && unread == 0 && commitlog.IsZeros(data[found.tail:]) {
+			found.size = int64(found.tail) // a crash has left the zeros ahead of the log's end
+		}
 		s.files = append(s.files, found)
 		progress(InspectProgress{"records", int64(i + 1), int64(len(files))})
 	}

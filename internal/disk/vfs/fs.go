@@ -26,11 +26,16 @@ type FS struct {
 	// Tracker is nil unless a power loss may be simulated.
 	Tracker *Tracker
 
+	untrackedSync func(*os.File) error // SyncFile as it was before Tracked; nil = it is not tracked
+
 	blocker func() error // in tests, fails an attempt as Windows would
 }
 
 // Durable returns an FS that calls fsync.
-func Durable() FS { return FS{SyncFile: (*os.File).Sync, SyncDir: SyncDir} }
+func Durable() FS { return FS{SyncFile: syncFile, SyncDir: SyncDir} }
+
+// FileID distinguishes a file from all others that exist. The zero value is no file's.
+type FileID struct{ device, inode uint64 }
 
 // Volatile returns an FS that never calls fsync, for ephemeral data.
 func Volatile() FS { return FS{}.WithoutSync() }
@@ -38,6 +43,7 @@ func Volatile() FS { return FS{}.WithoutSync() }
 // WithoutSync returns a copy of d whose syncs do nothing. For its Tracker they never happen.
 func (d FS) WithoutSync() FS {
 	d.SyncFile, d.SyncDir = func(*os.File) error { return nil }, func(string) error { return nil }
+	d.untrackedSync = nil
 	return d
 }
 
@@ -76,6 +82,8 @@ func (d FS) Tracked() FS {
 		Owner:       d.Owner,
 		Tracker:     tracker,
 		BeforeWrite: d.BeforeWrite,
+
+		untrackedSync: d.SyncFile,
 		SyncFile: func(f *os.File) error {
 			// The size is read first, because fsync may not cover concurrent writes.
 			info, err := f.Stat()
@@ -95,6 +103,17 @@ func (d FS) Tracked() FS {
 			return tracker.dirSynced(path, names)
 		},
 	}
+}
+
+// SyncUpTo makes the first size bytes of a file durable. It needs no stat, and the Tracker counts no later byte.
+func (d FS) SyncUpTo(f *os.File, size int64) error {
+	if d.untrackedSync == nil {
+		return d.SyncFile(f)
+	}
+	if err := d.untrackedSync(f); err != nil {
+		return err
+	}
+	return d.Tracker.fileSynced(f.Name(), size)
 }
 
 // Create creates or truncates a file and opens it for reading and writing. Neither its content

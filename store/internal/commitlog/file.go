@@ -66,6 +66,8 @@ type File struct {
 	// rw is a second handle, for truncation and for fsyncs that do not lock the WAL. It lives as long as WAL. Only
 	// the flusher and Close replace it.
 	rw *os.File
+	// id is that of rw. It is zero if the system has no stable IDs.
+	id vfs.FileID
 	// size is the size of the valid entries, including the header.
 	size atomic.Int64
 
@@ -75,6 +77,8 @@ type File struct {
 
 	// offsets is the growing sparse index, owned by the leader until the file is sealed.
 	offsets []int64
+	// zerosEnd is where the zeros after the entries end, if it exceeds size. Owned by the leader.
+	zerosEnd int64
 	// Owned by the leader: the next batch must include the header; the next file was requested.
 	headerDue, nextWanted bool
 	// segmentEntrySynced means that the segment's entry in Dir is synced; it is set before the first write. dirEntrySynced means that
@@ -140,6 +144,9 @@ func (f *File) open(disk vfs.FS, records int64) error {
 	}
 	f.WAL.Store(log)
 	f.rw = rw
+	if vfs.HasStableIDs(f.Path) {
+		f.id, _ = vfs.Identify(f.Path) // zero without statx
+	}
 	return nil
 }
 

@@ -63,6 +63,8 @@ type Log struct {
 	pending int64 // bytes in batch
 	last    int64 // position of the last entry in batch
 
+	committed int64 // bytes of the last Commit
+
 	// prepare guards prepared and the directory next.tmp.
 	prepare  sync.Mutex
 	prepared bool

@@ -304,7 +304,7 @@ func (r *Recovery) firstUnsynced() int {
 }
 
 // SearchRest searches after the bad entry for evidence that it was synced, and counts what a truncation would lose.
-// rest is the remainder of its file from the bad entry on, and may be empty.
+// rest is the remainder of its file from the bad entry on, and may be empty. Zeros alone are no loss.
 func (r *Recovery) SearchRest(rest []byte) error {
 	visit := func(h Hit) bool {
 		r.Cut++
@@ -314,6 +314,8 @@ func (r *Recovery) SearchRest(rest []byte) error {
 	later := r.Files[r.Bad.file:]
 	if len(rest) > 0 {
 		later = later[1:]
+	}
+	if !IsZeros(rest) {
 		r.Cut++
 		SearchEntries(rest, 1, r.Bad.Position, visit)
 	}
@@ -323,7 +325,7 @@ func (r *Recovery) SearchRest(rest []byte) error {
 			return err
 		}
 		SearchEntries(data[f.HeadSize:], 0, f.Base, visit)
-		if len(data) > 0 {
+		if !IsZeros(data) {
 			r.Cut = max(r.Cut, 1)
 		}
 	}

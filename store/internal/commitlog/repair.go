@@ -40,6 +40,7 @@ func (c *Log) Repair(probe bool) error {
 	if err := c.Disk.Truncate(active.rw, active.size.Load()); err != nil {
 		return err
 	}
+	active.zerosEnd = 0
 	if !c.Ephemeral {
 		for i := max(0, c.Search(files, c.synced.Load()+1)); i < len(files); i++ {
 			if err := errors.Join(c.Disk.SyncFile(files[i].rw), c.Disk.SyncDir(files[i].Dir), c.Disk.SyncDir(c.Dir)); err != nil {

@@ -85,7 +85,7 @@ func (c *Log) Commit() error {
 	}
 	f.headerDue = false
 	f.size.Add(c.pending)
-	c.pending = 0
+	c.committed, c.pending = c.pending, 0
 	c.written.Store(c.last)
 	if c.Ephemeral {
 		c.synced.Store(c.last)
@@ -99,6 +99,9 @@ func (c *Log) Roll(now int64) error {
 	old := c.active
 	if old != nil {
 		if err := cmp.Or(old.checkPath(), c.Disk.Owner.Check()); err != nil { // the WAL would create the missing directories
+			return err
+		}
+		if err := c.sealZeros(); err != nil {
 			return err
 		}
 		h.Base = c.written.Load() + 1
@@ -276,7 +279,7 @@ func (c *Log) Sync() error {
 			return vfs.ErrClosed
 		}
 		// An owner that arrives after this check finds the records.
-		if err := cmp.Or(c.Disk.SyncFile(f.rw), f.checkPath(), c.Disk.Owner.Check()); err != nil {
+		if err := cmp.Or(c.Disk.SyncUpTo(f.rw, f.size.Load()), f.checkPath(), c.Disk.Owner.Check()); err != nil {
 			return err
 		}
 		c.publishSynced(end)
@@ -289,17 +292,26 @@ func (c *Log) Sync() error {
 
 // checkPath fails if the open file f is no longer at its path, where the next Open would look for it.
 func (f *File) checkPath() error {
-	size := f.size.Load()
-	found, err := os.Stat(f.Path)
-	moved := errors.Is(err, fs.ErrNotExist)
-	if err == nil && found.Size() < size { // a copy may have replaced it
-		own, err := f.rw.Stat()
-		moved = err == nil && !os.SameFile(own, found)
-	}
-	if moved {
+	if f.hasMoved() {
 		return fmt.Errorf("%s was renamed or removed while in use", f.Path)
 	}
 	return nil
+}
+
+// hasMoved reports whether the path of f is known to lead to nothing or to another file.
+func (f *File) hasMoved() bool {
+	if f.id != (vfs.FileID{}) {
+		found, err := vfs.Identify(f.Path)
+		return errors.Is(err, fs.ErrNotExist) || err == nil && found != f.id
+	}
+	// The inode number may have changed by itself. But a copy lacks the last write.
+	size := f.size.Load()
+	found, err := os.Stat(f.Path)
+	if err != nil || found.Size() >= size {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	own, err := f.rw.Stat()
+	return err == nil && !os.SameFile(own, found)
 }
 
 func (c *Log) publishSynced(pos int64) {
