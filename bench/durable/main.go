@@ -1,7 +1,7 @@
 // Command durable compares queues that sync every send, and prints a Markdown table: PocketMQ with
 // Durable, embedded NATS JetStream with SyncAlways, and goqite on SQLite with synchronous=FULL.
 //
-//	go -C bench run ./durable
+//	go -C bench run ./durable -svg ../docs/img/durable.svg
 //	go -C bench run ./durable -only 'disk|drain/(lite|nats)' -runs 1 -cpuprofile /tmp/cpu.prof
 //
 // SQLite needs cgo, and the temporary directory must be on a real disk. Disk speed drifts, so each
@@ -37,15 +37,16 @@ func main() {
 	runs := flag.Int("runs", 3, "runs of each cell; the table has their median")
 	only := flag.String("only", "", "regular expression that selects cells by workload/system")
 	profile := flag.String("cpuprofile", "", "file for a CPU profile, which includes the untimed setup")
+	chart := flag.String("svg", "", "file for a chart of the main rates")
 	flag.Parse()
-	err := run(context.Background(), *runs, *only, *profile)
+	err := run(context.Background(), *runs, *only, *profile, *chart)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "durable:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, runs int, only, profile string) error {
+func run(ctx context.Context, runs int, only, profile, chart string) error {
 	if runs < 1 {
 		return fmt.Errorf("-runs is %d; use at least 1", runs)
 	}
@@ -81,7 +82,10 @@ func run(ctx context.Context, runs int, only, profile string) error {
 		}
 	}
 	fmt.Print(rates.table())
-	return nil
+	if chart == "" {
+		return nil
+	}
+	return os.WriteFile(chart, []byte(rates.chart()), 0o644)
 }
 
 func allCells() []cell {

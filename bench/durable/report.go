@@ -13,7 +13,7 @@ type results map[string][]float64
 
 // table returns the rates and ratios in Markdown. Cells that were not measured stay empty.
 func (r results) table() string {
-	header := []string{"Workload", "PocketMQ", "Ratio to disk"}
+	header := []string{"Workload", ourTitle, "Ratio to disk"}
 	for _, peer := range peers {
 		header = append(header, peer.title, "Ratio")
 	}

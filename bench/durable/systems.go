@@ -3,6 +3,7 @@ package main
 import "context"
 
 const (
+	ourTitle  = "PocketMQ"
 	topic     = "jobs"
 	group     = "workers"
 	workers   = 8
