@@ -65,7 +65,7 @@ func (s *service) serve(ctx context.Context, f func(context.Context, *proxy.Sess
 		ctx, cancel = context.WithDeadline(ctx, at.Add(-min(time.Until(at)/20, 100*time.Millisecond)))
 		defer cancel()
 	}
-	return f(ctx, session)
+	return session.Redact(f(ctx, session))
 }
 
 func errTooManyCalls() error {

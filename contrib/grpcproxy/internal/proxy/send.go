@@ -52,6 +52,7 @@ func (s *Session) Send(ctx context.Context, m *Outgoing) (*Sent, error) {
 	}
 	out.Properties = string(props)
 	res, err := s.producer.Relay(ctx, out)
+	err = s.Redact(err)
 	if res == nil {
 		return nil, err
 	}
