@@ -29,5 +29,4 @@ changelog:
   disable: true # CHANGELOG.md is written by hand
 
 release:
-  github: {owner: pocketmq, name: pocketmq}
-  draft: true
+  disable: true # the release workflow uploads the archives, after it has checked all artifacts

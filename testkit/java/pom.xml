@@ -59,6 +59,18 @@
           </compilerArgs>
         </configuration>
       </plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
+        <version>3.11.2</version>
+        <configuration>
+          <doctitle>pocketmq-junit</doctitle>
+          <windowtitle>pocketmq-junit</windowtitle>
+          <excludePackageNames>io.github.pocketmq.internal</excludePackageNames>
+          <doclint>all,-missing</doclint>
+          <!-- Links to the JDK's pages would need the network. -->
+          <detectJavaApiLink>false</detectJavaApiLink>
+        </configuration>
+      </plugin>
     </plugins>
   </build>
 </project>
