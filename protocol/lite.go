@@ -37,6 +37,9 @@ type SyncLiteRequest struct {
 	// CheckOnly changes nothing, and only fails if the group cannot read Topic so. Earlier releases
 	// ignore it.
 	CheckOnly bool
+	// ForReader marks a request that is relayed, under another signature, for an account that may
+	// not send to Topic. The master then allows only the bindings that such an account may make.
+	ForReader bool
 
 	// Start moves the group in the names of Add: "" = not at all, "offset" = to At or the nearest
 	// offset, "back" = by At from the committed offset, "time" = to At in Unix milliseconds.

@@ -82,6 +82,7 @@ func syncLiteRequest(b *binder, q *protocol.SyncLiteRequest) {
 	b.bool("leave", &q.Leave, omitZero)
 	b.bool("wildcard", &q.Wildcard, omitZero)
 	b.bool("checkOnly", &q.CheckOnly, omitZero)
+	b.bool("forReader", &q.ForReader, omitZero)
 	b.text("start", &q.Start, omitZero)
 	b.long("at", &q.At, omitZero)
 	b.object(func(o object) {

@@ -204,7 +204,7 @@ func examplesOf() []example {
 		exchange(protocol.ListSubscriptionsRequest{Group: "G"}, protocol.ListSubscriptionsResponse{Subscriptions: []protocol.SubscriptionBacklog{
 			{Group: "G", Backlog: 3, Record: protocol.SubscriptionRecord{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, Since: 3, UnusedMillis: 5, Version: 7}},
 		}}),
-		exchange(protocol.SyncLiteRequest{Group: "G", Topic: "T", ClientID: "id", Add: map[string]int64{"a": 7}, Remove: []string{"b"}, Replace: true, Leave: true, Wildcard: true, CheckOnly: true, Start: "back", At: 2}, protocol.SyncLiteResponse{Wildcard: true}),
+		exchange(protocol.SyncLiteRequest{Group: "G", Topic: "T", ClientID: "id", Add: map[string]int64{"a": 7}, Remove: []string{"b"}, Replace: true, Leave: true, Wildcard: true, CheckOnly: true, ForReader: true, Start: "back", At: 2}, protocol.SyncLiteResponse{Wildcard: true}),
 		exchange(protocol.NotifyLiteTakeoverRequest{Group: "G", ClientID: "id", Name: "a", Claim: 7}, protocol.NoResponse{}),
 		exchange(protocol.GetBrokerLiteInfoRequest{}, protocol.GetBrokerLiteInfoResponse{MaxLightQueues: 9, Queues: 6, LightQueues: 5, Clients: 4, Subscriptions: 3, Offsets: 2, Blocked: 1,
 			Expirations: map[string]int{"T": -1}, Bound: map[string][]string{"T": {"G"}}}),

@@ -90,7 +90,7 @@ func TestAccessAReaderCannotMakeSendsNeedALiteTopic(t *testing.T) {
 			return second(sessionAs(t, c, eve).Handle(t.Context(), &protocol.UpdateGroupRequest{Config: config}))
 		},
 		"the gRPC endpoint, which signs for runtime accounts as an admin": func(t *testing.T, c *pocketmq.Cluster) error {
-			sync := &protocol.SyncLiteRequest{Group: "billing", Topic: "orders", ClientID: "sdk", Replace: true}
+			sync := &protocol.SyncLiteRequest{Group: "billing", Topic: "orders", ClientID: "sdk", Replace: true, ForReader: true}
 			return second(sessionAs(t, c, c.Credentials()).Handle(t.Context(), sync))
 		},
 	}, func(t *testing.T, bind func(*testing.T, *pocketmq.Cluster) error) {

@@ -285,6 +285,19 @@ func TestLiteAccessFollowsTheParent(t *testing.T) {
 	})
 }
 
+func TestLiteOnlyAnAccountThatMaySendBindsADurableGroup(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{
+		Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1},
+		ACL: &acl.Config{Accounts: []acl.Account{{AccessKey: "root", SecretKey: acl.NewSecret("s"), Admin: true}}},
+	}, grpcproxy.Config{}, func(c *client) {
+		group := pocketmq.Permission{Resource: "Group:G", Actions: []string{"Sub"}}
+		reader := c.account(pocketmq.AccountConfig{Name: "reader"}, group, pocketmq.Permission{Resource: "Topic:T", Actions: []string{"Sub"}})
+		writer := c.account(pocketmq.AccountConfig{Name: "writer"}, group, pocketmq.Permission{Resource: "Topic:T", Actions: []string{"Pub", "Sub"}})
+		assert.Contains(c, reader.trySync(subscribe, nil, "a").GetStatus().Message, "needs more than SUB")
+		writer.sync(subscribe, "a")
+	})
+}
+
 func TestLiteIdleNamesShareOneLongPoll(t *testing.T) {
 	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
 		c.setUpLite(pocketmq.LiteGroup{})

@@ -29,12 +29,10 @@ func binderOf(ctx context.Context, session *node.Session, parent string) binder 
 	return reader
 }
 
-// binderOfSync is binderOf for a consumer. Only the gRPC endpoint subscribes to single lite topics. It
-// signs as an administrator for runtime accounts, so that signature shows nothing about the consumer.
+// binderOfSync returns a consumer's right. The gRPC endpoint signs as an administrator for runtime
+// accounts, so it states their right in the request.
 func binderOfSync(ctx context.Context, session *node.Session, q *protocol.SyncLiteRequest) binder {
-	caller := session.Identify(ctx)
-	mayBeRelayed := caller != nil && caller.IsAdmin() && !q.Wildcard
-	if mayBeRelayed {
+	if q.ForReader {
 		return reader
 	}
 	return binderOf(ctx, session, q.Topic)

@@ -200,7 +200,9 @@ func (s *Session) callSync(ctx context.Context, broker string, q *protocol.SyncL
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout/3) // the SDKs wait 3 s
 	defer cancel()
-	_, err := client.Call(ctx, s.client, addr, q)
+	relayed := *q // the calls for other brokers share q
+	relayed.ForReader = !s.caller.MayWrite(q.Topic)
+	_, err := client.Call(ctx, s.client, addr, &relayed)
 	if client.ErrorCode(err) == protocol.InvalidParameter { // the endpoint has checked all but the binding
 		return fmt.Errorf("%w: %v", ErrLiteParent, err)
 	}
