@@ -32,7 +32,7 @@ func (s *Service) HasFinished(k Key, offset int64) bool {
 	committed, _ := s.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
 	isFinished := offset < committed
 	s.State.view(k, func(q *queue) {
-		isReadAgain := committed < q.committed() || q.replayed || slices.Contains(q.early, offset)
+		isReadAgain := q.isReadAgain(committed) || slices.Contains(q.early, offset)
 		isClosed := offset < q.next && q.find(offset) == nil
 		isFinished = isFinished || isClosed && !isReadAgain
 	})
@@ -143,7 +143,7 @@ func (s *Service) planCarry(k Key, from int64, maxEntries int, isFinished func(m
 	st := s.Log.Storage.Store()
 	now := time.Now().UnixMilli()
 	carried := carriedProgress{committed: from}
-	c := change{Key: k, attempt: neverPopped}
+	c := newPulledChange(k)
 	var popped int64
 	s.State.view(k, func(q *queue) {
 		popped = q.next

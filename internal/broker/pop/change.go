@@ -79,7 +79,7 @@ type change struct {
 	Key
 	forget   bool   // the queue's state ends; the other fields are unused
 	next     int64  // the first offset never popped; 0 = unchanged, as is attempt
-	attempt  string // the AttemptID of an ordered pop
+	attempt  string // the AttemptID of an ordered pop, or attemptOfPulls
 	floor    int64  // entries below it are closed
 	closed   []int64
 	leased   []entry // opened or replaced; needs next

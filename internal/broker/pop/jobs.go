@@ -56,13 +56,13 @@ func (s *Service) GiveUp(ctx context.Context, k Key, offset int64) error {
 	return s.lockedQueue(ctx, k, func(lock) error {
 		now := time.Now().UnixMilli()
 		committed, _ := s.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
-		c := change{Key: k, attempt: neverPopped}
+		c := newPulledChange(k)
 		isOpen := false
 		isReadAgain := false
 		isRunning := false
 		s.State.view(k, func(q *queue) {
 			c.next, c.attempt = q.next, q.attempt // with next, it is no acknowledgement
-			isReadAgain = q.replayed
+			isReadAgain = q.owner() == ownedByReplay
 			e := q.find(offset)
 			if e == nil {
 				return

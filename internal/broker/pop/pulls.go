@@ -20,7 +20,7 @@ func (s *Service) Replayed(ctx context.Context, group string, r store.GetRequest
 	k, ends := Key{group, r.Topic, r.QueueID}, false
 	s.State.view(k, func(q *queue) {
 		q.replayed = q.replayed || r.Offset < q.next
-		ends = q.replayed && q.attempt == neverPopped
+		ends = q.owner() == ownedByReplay && q.loggedOwner() == ownedByPulls
 	})
 	if ends { // no receipt depends on the state, and the mark would not survive a restart
 		_ = s.forgetQueue(ctx, k) // after a failure the mark still holds
@@ -39,7 +39,7 @@ func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (g
 	committed, _ := s.Log.Meta.Offsets.Query(group, r.Topic, r.QueueID)
 	s.State.view(k, func(q *queue) {
 		resumes := committed >= q.committed() || r.Offset > 0 && r.Offset == q.pulledTo || !s.Log.Replica.Role().Master
-		if popped = r.Offset >= 0 && r.Offset < q.next && resumes && !q.replayed; !popped {
+		if popped = r.Offset >= 0 && r.Offset < q.next && resumes && q.owner() != ownedByReplay; !popped {
 			return
 		}
 		got.Next = q.next

@@ -19,8 +19,8 @@ const minStale = 64
 // finished.
 type queue struct {
 	next     int64
-	attempt  string
-	position int64 // of the change that set next
+	attempt  string // of the last change that set next; it encodes the logged owner
+	position int64  // of the change that set next
 
 	entries []entry // by offset; the first is open
 	open    int
@@ -30,7 +30,7 @@ type queue struct {
 
 	// What this broker has seen of the group's pulls since its last new pop; not logged.
 	pulledTo int64 // where the last pull that Unfinished served has ended
-	replayed bool  // see Service.Replayed
+	replayed bool  // encodes ownedByReplay
 
 	ordered bool // the last request for its messages was; not logged
 }

@@ -46,12 +46,14 @@ func (s *Service) openFirst(k Key, offset int64) (pin int64, _ error) {
 	}
 	pin = units[0].Position
 	e := entry{offset: offset, deadline: time.Now().UnixMilli()}
-	c := change{Key: k, next: offset + 1, attempt: neverPopped, floor: offset}
+	c := newPulledChange(k)
+	c.next = offset + 1
+	c.floor = offset
 	var isReadAgain, isLogged bool
 	s.State.view(k, func(q *queue) {
 		c.next, c.attempt = max(c.next, q.next), q.attempt
 		known := q.find(offset)
-		isReadAgain = offset < q.next && (known == nil || q.replayed)
+		isReadAgain = offset < q.next && (known == nil || q.owner() == ownedByReplay)
 		if known != nil {
 			e = *known
 			isLogged = e.pin == pin && q.committed() == offset
@@ -74,7 +76,7 @@ func (s *Service) IsReplaced(group string, v message.View) (isReplaced bool) {
 		committed, _ := s.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
 		s.State.view(k, func(q *queue) {
 			if e := q.find(offset); e != nil && e.replaced {
-				isReplaced = isReplaced || offset >= committed && !q.replayed
+				isReplaced = isReplaced || offset >= committed && q.owner() != ownedByReplay
 			}
 		})
 	}

@@ -47,7 +47,7 @@ func (e *entry) state(blocked bool, pulled, now int64) string {
 
 // keepsOrder reports whether a retry blocks the later messages of a queue.
 func (q *queue) keepsOrder(k Key) bool {
-	return q.ordered || q.attempt == neverPopped || lite.IsQueue(k.Topic)
+	return q.ordered || q.loggedOwner() == ownedByPulls || lite.IsQueue(k.Topic)
 }
 
 // blocks reports whether a retry blocks the message at an offset. Only the first entries of an ordered queue can be one.

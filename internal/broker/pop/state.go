@@ -242,7 +242,7 @@ func (s *State) Postponed(group, topic string, queueID int) (n int64, ordered bo
 				n++
 			}
 		}
-		ordered = q.ordered || q.attempt == neverPopped
+		ordered = q.ordered || q.loggedOwner() == ownedByPulls
 	})
 	return n, ordered
 }
@@ -271,7 +271,7 @@ func (s *State) Progress(group, topic string, queueID int, from int64) (inFlight
 func (s *State) Sparse(k Key, from int64) (end int64, unfinished []int64) {
 	end = from
 	s.view(k, func(q *queue) {
-		if q.open == 0 || from < q.committed() || len(q.early) > 0 || q.replayed {
+		if q.open == 0 || q.isReadAgain(from) || len(q.early) > 0 {
 			return
 		}
 		end = max(from, q.next)

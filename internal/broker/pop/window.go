@@ -2,7 +2,6 @@ package pop
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -18,9 +17,6 @@ import (
 // windowTimeout limits how long a commit waits for the record of its window.
 const windowTimeout = time.Second
 
-// neverPopped, as a queue's attempt, marks state that only windows have made. A pop replaces it.
-const neverPopped = "\x00"
-
 // BeforeCommit ends the state of a queue if a commit is to make the group read finished messages
 // again. previous is the committed offset. In doubt the state ends, which only repeats messages.
 // The exception is a group that pops: a late commit of its pulls must not end its receipts.
@@ -28,7 +24,7 @@ func (s *Service) BeforeCommit(ctx context.Context, q *protocol.UpdateConsumerOf
 	k, replays := Key{q.Group, q.Topic, q.QueueID}, false
 	s.State.view(k, func(state *queue) {
 		rewinds := q.Offset < previous && state.committed() < previous // pulls had passed an entry
-		resumes := state.attempt != neverPopped || state.find(q.Offset) != nil
+		resumes := state.loggedOwner() == ownedByPops || state.find(q.Offset) != nil
 		impliesReplay := q.Window == nil && (rewinds || !resumes)
 		replays = q.Offset < state.next && (q.Replay || impliesReplay)
 	})
@@ -55,7 +51,7 @@ func (s *Service) KeepWindow(ctx context.Context, q *protocol.UpdateConsumerOffs
 	var written int64
 	err := s.AsMaster(ctx, func() error {
 		return s.lockedQueue(ctx, Key{q.Group, q.Topic, q.QueueID}, func(lock lock) error {
-			changes, err := s.windowChanges(Key{q.Group, q.Topic, q.QueueID}, q.Offset, q.Window)
+			changes, err := s.windowChanges(Key{q.Group, q.Topic, q.QueueID}, window{Window: q.Window, from: q.Offset})
 			if err == nil {
 				err = s.appendReceipts(changes...)
 			}
@@ -82,60 +78,54 @@ func (s *Service) hadPosition(v message.View, position int64) bool {
 	return err == nil && first <= position
 }
 
-// windowChanges merges a window that starts at an offset into the state of a queue. It returns no change if the
+// windowChanges returns the change that merges a window into the state of a queue. It returns none if the
 // group reads the state's messages again, if the window is of a deleted topic, or if the state has it already.
-func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change, error) {
+func (s *Service) windowChanges(k Key, w window) ([]change, error) {
 	topic, hasTopic := s.Log.Meta.Topics.Get(k.Topic)
 	applies := hasTopic && !s.Log.Meta.Offsets.ResetWaits(k.Group, k.Topic, k.Queue) // a reset may have followed the commit
-	if v, err := s.reread(k, entry{offset: from}); v == nil || !s.hadPosition(v, w.Position) {
+	if v, err := s.reread(k, entry{offset: w.from}); v == nil || !s.hadPosition(v, w.Position) {
 		return nil, err
 	}
 	now := time.Now().UnixMilli()
-	c := change{Key: k, next: w.End, attempt: neverPopped, floor: from}
-	var next, first int64
-	open := make(map[int64]entry)
+	old := oldState{owner: ownedByPulls}
+	attempt := attemptOfPulls
 	s.State.view(k, func(q *queue) {
-		applies = applies && (from >= q.next || from >= q.committed() && !q.replayed)
-		next, c.next, c.attempt = q.next, max(q.next, w.End), q.attempt
-		first = q.committed()
-		for e := range q.all() {
-			if _, unfinished := w.Unfinished[e.offset]; unfinished {
-				open[e.offset] = e
-			} else if e.offset >= from && e.offset < w.End && (e.deadline <= now || q.attempt == neverPopped) {
-				c.closed = append(c.closed, e.offset)
-			}
-		}
+		applies = applies && (w.from >= q.next || !q.isReadAgain(w.from))
+		old = oldState{owner: q.loggedOwner(), committed: q.committed(), next: q.next, entries: slices.Collect(q.all())}
+		attempt = q.attempt
 	})
 	if !applies {
 		return nil, nil
 	}
+	stored, err := s.describeStored(k, old.unfinished(w, now))
+	if err != nil {
+		return nil, err
+	}
+	w.stored = stored
+	c, isNew := mergeWindow(old, w, now)
+	if !isNew {
+		return nil, nil
+	}
+	c.Key = k
+	c.attempt = attempt
+	c.pinCompacted(topic, 0)
+	return []change{c}, nil
+}
+
+// describeStored reads the messages of entries, and omits those that have been deleted.
+func (s *Service) describeStored(k Key, entries []entry) (map[int64]storedMessage, error) {
 	st := s.Log.Storage.Store()
-	changesState := c.next > next || from > first || len(c.closed) > 0
-	for _, offset := range slices.Sorted(maps.Keys(w.Unfinished)) {
-		e, known := open[offset]
-		if offset < next && (!known || e.deadline > now && c.attempt != neverPopped) { // a member that pops has finished it, or has it
-			continue
-		}
-		e.offset = offset
+	stored := make(map[int64]storedMessage, len(entries))
+	for _, e := range entries {
 		v, err := s.reread(k, e)
 		if err != nil {
 			return nil, err
 		}
 		if v != nil {
-			failures := max(e.failures(now), w.Unfinished[offset]-v.ReconsumeTimes())
-			deadline := min(max(now, w.Due[offset].UnixMilli()), now+protocol.MaxRetryWait.Milliseconds())
-			waits := deadline > now || e.deadline > now
-			changesEntry := failures != e.deliveries || waits || e.final()
-			changesState = changesState || changesEntry
-			c.leased = append(c.leased, entry{offset: offset, pin: pinOf(st, st.Positions().Min, k, v),
-				popTime: e.popTime, deadline: deadline, deliveries: failures, changed: deadline > now, replaced: e.replaced})
+			stored[e.offset] = storedMessage{pin: pinOf(st, st.Positions().Min, k, v), reconsumeTimes: v.ReconsumeTimes()}
 		}
 	}
-	if !changesState {
-		return nil, nil
-	}
-	c.pinCompacted(topic, 0)
-	return []change{c}, nil
+	return stored, nil
 }
 
 // listUnfinished returns the state of a queue, unless the group reads its messages again.
@@ -144,10 +134,10 @@ func (s *Service) listUnfinished(ctx context.Context, _ *node.Session, q *protoc
 	err := s.lockedQueue(ctx, Key{q.Group, q.Topic, q.QueueID}, func(lock) error {
 		committed, _ := s.Log.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID)
 		s.State.view(Key{q.Group, q.Topic, q.QueueID}, func(state *queue) {
-			if committed < state.committed() || state.replayed {
+			if state.isReadAgain(committed) {
 				return
 			}
-			resp.End, resp.Popped = state.next, state.attempt != neverPopped
+			resp.End, resp.Popped = state.next, state.owner() == ownedByPops
 			slot, _ := state.search(max(q.From, committed))
 			for _, e := range state.entries[slot:] {
 				if len(resp.Messages) == protocol.MaxBatchAcks {
