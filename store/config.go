@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/disk/storeapi"
 	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
@@ -194,6 +195,9 @@ type Config struct {
 	// it once it has accepted the directory, and then concurrently around its writes. An error fences the store.
 	Claim func() error
 
+	// Internal connects the store to PocketMQ's broker. Other programs leave it zero: its fields may change in any release.
+	Internal storeapi.Config
+
 	// If not 0, tableEntries and indexBlocks replace the key index's constants, so that tests need fewer keys.
 	tableEntries, indexBlocks int
 	rollBlocks                uint32 // likewise
@@ -279,4 +283,11 @@ func (c Config) validate() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// offerInternalMethods gives the broker the operations that are not part of the public API.
+func (c Config) offerInternalMethods(s *Store) {
+	if c.Internal.Opened != nil {
+		c.Internal.Opened(storeapi.Methods{EachLightCopy: s.eachLightCopy})
+	}
 }

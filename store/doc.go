@@ -9,6 +9,10 @@
 // Applications do not need this package, except to match [ErrDamaged] or to verify and salvage a
 // directory from Go.
 //
+// The exported names are permanent, so the package gains none for the broker alone. A new hook or
+// method for the broker belongs in the type of Config.Internal. The script .ci/apidiff fails
+// for any new exported name that it does not list.
+//
 // # Model
 //
 // A record is a message in RocketMQ's stored format (package message). Its position counts the

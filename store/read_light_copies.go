@@ -12,11 +12,9 @@ import (
 	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
-// EachLightCopy calls visit for the records of a topic with a key that [Store.Carry] keeps only for
-// light queues, which [Store.QueryKey] omits. It may repeat a record. The records are shared as those of
-// GetResult.Records are. The first call after a Carry reads the new copies, and keeps 32 bytes for each
-// of their keys. Errors: those of [Store.Record], and that of ctx. It skips corrupt records.
-func (s *Store) EachLightCopy(ctx context.Context, topic, key string, visit func(record []byte)) error {
+// eachLightCopy finds by key the records that only light queues keep, because the key index lacks them.
+// It searches again if files were deleted meanwhile, so it misses no record that has moved.
+func (s *Store) eachLightCopy(ctx context.Context, topic, key string, visit func(record []byte)) error {
 	for {
 		first := s.log.First()
 		positions, err := s.reader.lightCopiesWith(ctx, keyindex.KeyHash(keyindex.TopicHash(topic), key))

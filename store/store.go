@@ -128,6 +128,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.guard.count = s.retention.surveyForSpace
 	go s.flusher.run()
 	go s.janitor.run()
+	cfg.offerInternalMethods(s)
 	return s, nil
 }
 

@@ -44,7 +44,7 @@ func (b *Broker) findJobs(ctx context.Context, scope progress.Scope, key string,
 	if err := b.timers.ReadKeys(ctx); err != nil {
 		return err
 	}
-	if err := b.storage.Store().EachLightCopy(ctx, "", key, func([]byte) {}); err != nil { // indexing them must not delay timers
+	if err := b.storage.Internal().EachLightCopy(ctx, "", key, func([]byte) {}); err != nil { // indexing them must not delay timers
 		return b.storage.ReadError(err)
 	}
 	s := &jobSearch{Broker: b, scope: scope, key: key, seen: make(map[pop.Span]bool)}
@@ -91,6 +91,7 @@ func (s *jobSearch) inQueues(ctx context.Context) error {
 // eachRecord calls visit for the stored messages of a topic that have the key.
 func (s *jobSearch) eachRecord(ctx context.Context, topic string, visit func(message.View)) error {
 	st := s.storage.Store()
+	internal := s.storage.Internal()
 	query := store.KeyQuery{Topic: topic, Key: s.key, Max: keyPage, MaxBytes: scheduledBytes}
 	for isFull := true; isFull; {
 		records, err := st.QueryKey(ctx, query)
@@ -105,7 +106,7 @@ func (s *jobSearch) eachRecord(ctx context.Context, topic string, visit func(mes
 		}
 		isFull = len(records) == query.Max || bytes >= query.MaxBytes
 	}
-	return s.storage.ReadError(st.EachLightCopy(ctx, topic, s.key, func(record []byte) { visit(record) }))
+	return s.storage.ReadError(internal.EachLightCopy(ctx, topic, s.key, func(record []byte) { visit(record) }))
 }
 
 // placesOf returns the offsets at which the group reads a stored message, each as a span without a state.

@@ -30,7 +30,7 @@ var layers = [][]string{
 var components = []string{"store", "ha", "protocol", "rebalance", "fault", "filter"}
 
 // basics know none of the library's types.
-var basics = []string{"internal/rocketmq", "internal/text", "internal/concurrency", "internal/disk/vfs", "internal/disk/abspath", "internal/access/addrpattern"}
+var basics = []string{"internal/rocketmq", "internal/text", "internal/concurrency", "internal/disk/vfs", "internal/disk/abspath", "internal/disk/storeapi", "internal/access/addrpattern"}
 
 // brokerRows orders the packages in internal/broker from the top down. Each may import only lower rows.
 var brokerRows = [][]string{

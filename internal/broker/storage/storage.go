@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/disk/storeapi"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -62,6 +63,7 @@ type Storage struct {
 	retention atomic.Int64 // a time.Duration that replaces that of cfg; 0 = none
 	hooks     atomic.Pointer[Hooks]
 	current   atomic.Pointer[store.Store]
+	methods   atomic.Pointer[storeapi.Methods]
 	reopened  atomic.Pointer[chan struct{}] // closed when the latest Reopen returns; nil before the first
 
 	owesReason atomic.Bool // the store is full, and no log line has named what holds the space
@@ -107,6 +109,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		return s.hooks.Load().RemovedRanges(why, queues)
 	}
 	cfg.BeginRemoval = s.BeginRemoval
+	cfg.Internal.Opened = func(m storeapi.Methods) { s.methods.Store(&m) }
 	cfg.Deleted, cfg.Damaged = events.MessagesDeleted, events.DamageFound
 	cfg.Fenced = func(err error) {
 		events.StoreFenced(withSentinel(err))
@@ -145,6 +148,9 @@ func (s *Storage) SetHooks(h Hooks) { s.hooks.Store(&h) }
 
 // Store returns the current store. After Reopen the old one returns ErrClosed.
 func (s *Storage) Store() *store.Store { return s.current.Load() }
+
+// Internal returns the current store's operations that are not part of its public API.
+func (s *Storage) Internal() storeapi.Methods { return *s.methods.Load() }
 
 // Written returns the position of the last record, or 0.
 func (s *Storage) Written() int64 { return s.Store().Positions().Written }

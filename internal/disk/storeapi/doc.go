@@ -1,0 +1,3 @@
+// Package storeapi is the part of the store's interface that only the broker uses. Unlike the
+// exported names of package store, it may change in any release.
+package storeapi
