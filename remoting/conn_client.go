@@ -89,12 +89,19 @@ func (c *client) Close() error {
 const restLimit = idleLimit - 20*time.Second
 
 // Alive reports whether the connection is usable. It closes an idle one that the server may be
-// about to close. A false result is permanent: dial again.
+// about to close or has closed. A false result is permanent: dial again.
 func (c *client) Alive() bool {
-	if c.link.alive() && (c.caller.Reset() || c.link.quiet(restLimit)) {
+	if c.link.alive() && (c.caller.Reset() || c.hasUnreadClose() || c.link.quiet(restLimit)) {
 		c.link.end(nil)
 	}
 	return c.link.alive()
+}
+
+// hasUnreadClose reports whether a server of the same Transport has closed the idle connection. The reader may
+// see that late (see readRight), and a request written meanwhile would have an unknown outcome. It is false
+// while the reader is needed: for awaited responses, and for the reason of a close before the first frame.
+func (c *client) hasUnreadClose() bool {
+	return c.caller.ClosedByServer() && c.link.gotFrame.Load() && !c.link.busy()
 }
 
 // request serves a request of the server.

@@ -265,6 +265,18 @@ func TestNotificationsArriveWithoutActiveReader(t *testing.T) {
 	})
 }
 
+func TestACallAfterItsServerHasClosedIsNotSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := selfReading(t, &fakeBroker{}, nil)
+		require.NoError(t, p.lis.Close())
+		assert.False(t, clientOf(p.conn).Alive(), "a pool must dial again, although nothing has read the close")
+		err := call(t, p.conn)
+		assert.ErrorIs(t, err, protocol.ErrUnreachable)
+		assert.NotErrorIs(t, err, protocol.ErrUnknownOutcome)
+		require.NoError(t, p.conn.Close())
+	})
+}
+
 func TestConnectionClosesWithoutActiveReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // for the other side
 		p, l := selfReading(t, &fakeBroker{}, nil)

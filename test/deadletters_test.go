@@ -58,7 +58,6 @@ func TestADeletedDeadLetterStaysDeleted(t *testing.T) {
 		return func(r *retentionRig) {
 			require.NoError(r.t, stop(r.c, "broker-a", 0))
 			require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
-			noticeRestart()
 			r.p = producer(r.t, r.c, pocketmq.ProducerConfig{})
 		}
 	}

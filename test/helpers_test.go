@@ -93,13 +93,6 @@ func over(t testing.TB, cfg pocketmq.ClusterConfig) pocketmq.ClusterConfig {
 	return cfg
 }
 
-// noticeRestart lets the clients see that their connections have ended. A restart takes no virtual
-// time, and remoting may leave a connection unread for a millisecond after a response.
-func noticeRestart() {
-	time.Sleep(time.Millisecond)
-	synctest.Wait()
-}
-
 // ofMemory ends a test that is about clusters in memory.
 func ofMemory(t testing.TB, why string) {
 	t.Helper()

@@ -159,7 +159,6 @@ func TestAReplayDoesNotRepeatADeletionAfterALostOffsetFile(t *testing.T) {
 			require.NoError(t, c.Broker("broker-a", 0).Close())
 			removeAtMember(t, c, 0, pattern)
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-			noticeRestart()
 		}
 		assert.EqualValues(t, 5, committedOn(c, 0, "g"))
 	})

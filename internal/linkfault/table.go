@@ -33,13 +33,18 @@ type route struct{ caller, server string }
 
 // Caller is the dialling end of one connection.
 type Caller struct {
-	Name  string
-	reset atomic.Bool
+	Name   string
+	reset  atomic.Bool
+	closed atomic.Bool
 }
 
 // Reset reports whether a cut has ended the connection. It is true when Cut returns, which may be
 // before the socket reports it. It is false for a nil Caller.
 func (c *Caller) Reset() bool { return c != nil && c.reset.Load() }
+
+// ClosedByServer reports whether the accepting end has closed its socket, even if the caller has not read
+// that yet. It is false while a rule delays the close, and for a nil Caller.
+func (c *Caller) ClosedByServer() bool { return c != nil && c.closed.Load() }
 
 // server is a listener's node. Immutable.
 type server struct {
@@ -231,9 +236,13 @@ func (t *Table) applyLocked(c *Conn) {
 	c.setLink(link)
 }
 
+// remove forgets a connection whose socket is closed, and tells its caller.
 func (t *Table) remove(c *Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if c.dialler != nil {
+		c.dialler.closed.Store(true)
+	}
 	delete(t.conns, c)
 	if t.unnamed[c.route] == c {
 		delete(t.unnamed, c.route)
