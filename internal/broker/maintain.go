@@ -84,6 +84,9 @@ func (b *Broker) expireLightQueueOffsets() {
 // noteRefusal follows a send that was refused for lack of space. It requests the work that frees
 // space outside the log: the expiry of empty lite topics, and the rewrite of the metadata.
 func (b *Broker) noteRefusal() {
+	if isNew := b.retention.NoteRefusal(); !isNew {
+		return
+	}
 	b.refusedSend.Store(true)
 	node.Signal(b.refusals)
 	b.lite.NoteRefusal()

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/retain"
+	"github.com/pocketmq/pocketmq/internal/broker/whyfull"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -18,19 +18,19 @@ const (
 
 // pendingSizes estimates the size of the scheduled messages and open transactions. It waits for no
 // service, because their own refused appends call it.
-func (b *Broker) pendingSizes() []retain.Pending {
+func (b *Broker) pendingSizes() []whyfull.Pending {
 	delayed, _ := b.delays.state.Positions() // those of deleted topics hold no space
-	scheduled := b.sumSizes(slices.Concat(b.timerState.Positions(), delayed), retain.Pending{})
-	open := b.sumSizes(b.transactions.State.Positions(), retain.Pending{Transactions: true})
+	scheduled := b.sumSizes(slices.Concat(b.timerState.Positions(), delayed), whyfull.Pending{})
+	open := b.sumSizes(b.transactions.State.Positions(), whyfull.Pending{Transactions: true})
 	return slices.Concat(scheduled, open)
 }
 
 // sumSizes returns one entry of a kind for each topic. It reads the records in random order, so that a
 // sample that ends early stands for all. It overwrites positions, and skips unreadable records.
-func (b *Broker) sumSizes(positions []int64, kind retain.Pending) (list []retain.Pending) {
+func (b *Broker) sumSizes(positions []int64, kind whyfull.Pending) (list []whyfull.Pending) {
 	random := rand.New(rand.NewPCG(0, 0)) // the same messages give the same text
 	began := time.Now()
-	sums := make(map[string]retain.Pending)
+	sums := make(map[string]whyfull.Pending)
 	latest := make(map[string]int64) // positions, by topic
 	var count, bytes int
 	for i := range positions {
@@ -50,7 +50,7 @@ func (b *Broker) sumSizes(positions []int64, kind retain.Pending) (list []retain
 		topic := destinationOf(record)
 		sum := sums[topic]
 		sum.Messages++
-		sum.Bytes += retain.PendingBytes(record, topic)
+		sum.Bytes += whyfull.PendingBytes(record, topic)
 		if position > latest[topic] {
 			latest[topic] = position
 			sum.LastError = b.shownError(record)

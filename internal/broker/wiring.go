@@ -33,6 +33,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
+	"github.com/pocketmq/pocketmq/internal/broker/whyfull"
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/internal/faultinject/chaos"
 	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
@@ -224,7 +225,7 @@ func (b *Broker) wireSending(log *logstate.Log, deleted pop.Deleted) {
 // wireConsuming builds the handlers for consumers, and the retention that follows their offsets.
 func (b *Broker) wireConsuming(log *logstate.Log, deleted pop.Deleted, scanner *scan.Scanner) {
 	cfg := &b.cfg
-	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events, Pending: b.pendingSizes, Full: b.noteRefusal}
+	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events}
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Events: cfg.Events,
 		Sources: b.currentSources, Paused: b.gate.Paused, Popped: b.popState.Progress, HasDurable: b.retention.StoresDurable,
@@ -296,12 +297,14 @@ func (b *Broker) wireCatchUp() {
 
 // wireStorageHooks passes the store's events and queries to the features.
 func (b *Broker) wireStorageHooks() {
+	why := &whyfull.Explainer{Tracker: b.progress, Retention: b.retention, Pops: b.popState, Pending: b.pendingSizes}
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due, Moved: b.movedMessage,
 		Written: b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
 		Rules: b.retention.Rules, SaveRules: b.retention.SaveRules, Released: b.replica.Released, HasRetentions: b.retention.HasRetentions,
 		CarryDue: b.compact.CarryDue, RemovedRanges: b.retention.RemovedRanges, Pins: b.pins, MovePins: b.movePins,
-		WhyFull: func() string { return strings.TrimPrefix(b.retention.WhyFull()+b.catchUp.WhyHeld(), "; ") },
+		Refused: b.noteRefusal,
+		WhyFull: func() string { return strings.TrimPrefix(why.Text()+b.catchUp.WhyHeld(), "; ") },
 		KeepFrom: func(wanted store.Deletion) int64 {
 			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {
 				return 0

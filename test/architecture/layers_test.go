@@ -35,7 +35,7 @@ var basics = []string{"internal/rocketmq", "internal/text", "internal/concurrenc
 // brokerRows orders the packages in internal/broker from the top down. Each may import only lower rows.
 var brokerRows = [][]string{
 	{"broker"},
-	{"litetopics"},
+	{"litetopics", "whyfull"},
 	{"retain"},
 	{"send", "pull", "clients", "admin", "txn", "compact", "timer", "pop", "assign"},
 	{"logstate", "progress"},

@@ -10,6 +10,9 @@ import (
 
 // A group adds to the directory when it first starts. The rules tell the store, so that sends leave that room.
 
+// NameBytes is about what a light queue or lite topic takes in the checkpoints and offsets.
+const NameBytes = 400
+
 // About what a first offset takes, with the state of its pops.
 const (
 	firstOffsetBytes    = 200 // in an ordinary queue, without the names

@@ -79,11 +79,12 @@ func (p *Policy) newLightScanner() *lightScanner {
 	return s
 }
 
-func isPlainLightQueue(topic string) bool { return message.IsLightQueue(topic) && !lite.IsQueue(topic) }
+// IsPlainLightQueue reports whether a topic is a light queue that is no lite topic of a parent.
+func IsPlainLightQueue(topic string) bool { return message.IsLightQueue(topic) && !lite.IsQueue(topic) }
 
 // note must see every reader of a light queue before the first call of narrow.
 func (s *lightScanner) note(r reader) {
-	if r.expired || !r.expiredAt.IsZero() || !isPlainLightQueue(r.queue.Topic) {
+	if r.expired || !r.expiredAt.IsZero() || !IsPlainLightQueue(r.queue.Topic) {
 		return
 	}
 	end, popped := s.policy.Pops.Sparse(pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}, r.next)

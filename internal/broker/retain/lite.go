@@ -104,8 +104,8 @@ func (g LiteGate) Report(lost []Backlog) {
 	}
 }
 
-// liteQueues returns the lite topics by parent.
-func (p *Policy) liteQueues() map[string][]string {
+// LiteTopics returns the lite topics by parent.
+func (p *Policy) LiteTopics() map[string][]string {
 	byParent := make(map[string][]string)
 	for queue := range p.Meta.LiteQueues("") {
 		byParent[lite.Topic(queue).Owner()] = append(byParent[lite.Topic(queue).Owner()], queue)

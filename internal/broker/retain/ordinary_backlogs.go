@@ -21,7 +21,7 @@ func (p *Policy) noteOrdinaryBacklog(all ordinaryBacklogs, r reader) {
 		return
 	}
 	var first int64
-	if v, ok := p.firstKept(r); ok {
+	if v, ok := p.FirstStored(r.queue, r.next); ok {
 		first = v.Position()
 	}
 	key := groupInParent{r.group, r.queue.Topic}

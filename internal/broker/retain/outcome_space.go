@@ -130,10 +130,10 @@ func (r *replacements) hasRetriesLocked(group string) bool {
 	return false
 }
 
-// outcomesWait reports whether consumers are repeating outcomes for lack of space.
-func (r *replacements) outcomesWait() bool {
+// OutcomesWait reports whether consumers are repeating outcomes for lack of space.
+func (p *Policy) OutcomesWait() bool {
 	const repeatedWithin = 10 * time.Second
-	at := r.refusedAt.Load()
+	at := p.replacements.refusedAt.Load()
 	return at != nil && time.Since(*at) < repeatedWithin
 }
 

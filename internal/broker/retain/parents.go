@@ -91,7 +91,7 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 		}
 		tolerated := held / 4 // finished messages that are not worth a list
 		// An outcome must release the record of its message. held also counts gaps, so a full broker cannot rely on it.
-		if p.replacements.outcomesWait() || p.refusesSends() {
+		if p.OutcomesWait() || p.refusesSends() {
 			tolerated = 0
 		}
 		if held > maxListed || span <= held+tolerated {

@@ -71,7 +71,7 @@ func (p *Policy) readers() iter.Seq[reader] { return p.restricted(p.unrestricted
 
 func (p *Policy) unrestrictedReaders() iter.Seq[reader] {
 	return func(yield func(reader) bool) {
-		liteQueues := p.liteQueues()
+		liteQueues := p.LiteTopics()
 		readership := make(readership)
 		scanner := p.newLightScanner()
 		for s := range p.Scopes() {

@@ -31,10 +31,6 @@ type Policy struct {
 	Deleted pop.Deleted
 	Stats   *stats.Stats
 	Events  Events
-	// Pending sums the scheduled messages and open transactions. Full is called about once a second
-	// while sends are refused. Neither may wait for an append.
-	Pending func() []Pending
-	Full    func()
 
 	replacements replacements
 	lossLog      lossLog
@@ -42,7 +38,7 @@ type Policy struct {
 	listings     atomic.Pointer[map[listingKey]listing] // see lister
 	scans        atomic.Pointer[map[scanKey]queueScan]  // see lightScanner
 	durableScans atomic.Pointer[map[store.QueueID]durableScan]
-	whyFull      atomic.Pointer[reason]
+	refusedAt    atomic.Pointer[time.Time] // when a write was last refused for space
 	decided      atomic.Bool               // the last KeepFrom did not follow a master
 	stuckAt      atomic.Pointer[time.Time] // since when the broker has had a full disk and no role
 }
@@ -59,11 +55,11 @@ func (p *Policy) HasRetentions() bool { return len(p.Meta.Retentions()) > 0 }
 
 // Rules is the store's hook of that name.
 func (p *Policy) Rules() map[store.QueueID]store.Rule {
-	popped := p.poppedInUse()
+	popped := p.PoppedInUse()
 	if !p.Meta.Carries() && len(popped) == 0 {
 		return nil
 	}
-	rules, liteQueues := make(map[store.QueueID]store.Rule), p.liteQueues()
+	rules, liteQueues := make(map[store.QueueID]store.Rule), p.LiteTopics()
 	for topic, retention := range p.Meta.Retentions() {
 		for _, queue := range liteQueues[topic] {
 			rules[store.QueueID{Topic: queue}] = store.Rule{Retention: retention}
@@ -140,9 +136,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	return rules
 }
 
-// poppedInUse returns the first popped message of each queue that must outlast its file. A backlog that was
+// PoppedInUse returns the first popped message of each queue that must outlast its file. A backlog that was
 // given up has none. Nor has a compacted topic without KeepUnconsumed, where only a later value removes a message.
-func (p *Policy) poppedInUse() map[pop.Key]int64 {
+func (p *Policy) PoppedInUse() map[pop.Key]int64 {
 	popped := p.Pops.InUse()
 	maps.DeleteFunc(popped, func(k pop.Key, _ int64) bool {
 		config, _ := p.Meta.Topics.Get(k.Topic)

@@ -75,10 +75,14 @@ func (s *Storage) diskRefusal(full *store.DiskFullError, why string) string {
 	return fmt.Sprintf("%s, or free disk space (%s)", why, figures)
 }
 
-// WriteError converts the error of a write to a wire error.
+// WriteError converts the error of a write to a wire error. It reports a lack of space to Hooks.Refused,
+// unless the write is too large even for an empty broker.
 func (s *Storage) WriteError(err error) error {
 	switch {
 	case errors.Is(err, store.ErrDiskFull):
+		if full, ok := errors.AsType[*store.DiskFullError](err); ok && !full.Oversized {
+			s.hooks.Load().Refused()
+		}
 		return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s", protocol.RemarkDiskFull, s.Refusal(err))
 	case errors.Is(err, store.ErrFenced), errors.Is(err, store.ErrReadOnly):
 		return protocol.Errorf(protocol.ServiceNotAvailable, "%s %v; reads continue", protocol.RemarkFenced, err)

@@ -45,7 +45,9 @@ type Hooks struct {
 	Pins          func() iter.Seq2[int64, int64]
 	MovePins      func(ctx context.Context, upTo int64) error
 	RemovedRanges func(store.DeletionReason, map[store.QueueID][]store.Range) (allowed bool)
-	// WhyFull returns what holds the space and how to free it, or "".
+	// Refused follows each write that was refused for lack of space. It must not wait for an append.
+	Refused func()
+	// WhyFull returns what holds the space and how to free it, or "". It only reads.
 	WhyFull func() string
 	// Moved returns the waiting message that was first stored at a position, or store.ErrNoRecord. Message calls it.
 	Moved func(position int64) (message.View, error)
@@ -79,6 +81,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		KeepFrom: func(store.Deletion) int64 { return 0 }, // the pins are not known yet
 		Rules:    func() map[store.QueueID]store.Rule { return nil }, HasRetentions: func() bool { return false }, CarryDue: func() {},
 		RemovedRanges: func(store.DeletionReason, map[store.QueueID][]store.Range) bool { return true }, WhyFull: func() string { return "" },
+		Refused:  func() {},
 		Pins:     func() iter.Seq2[int64, int64] { return func(func(int64, int64) bool) {} },
 		MovePins: func(context.Context, int64) error { return nil },
 		Released: func() int64 { return 0 }, SaveRules: func() {},

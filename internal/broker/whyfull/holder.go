@@ -1,4 +1,4 @@
-package retain
+package whyfull
 
 import (
 	"cmp"
@@ -12,6 +12,8 @@ import (
 type holder struct {
 	what, remedy string
 	bytes        int64 // an estimate of its part of the limit: what is written, and what is reserved
+	// isDeadLetters marks space that an operator can free without any consumer.
+	isDeadLetters bool
 	// group has a backlog that other groups may keep too. groups counts all that have one in its topic.
 	group  string
 	groups int

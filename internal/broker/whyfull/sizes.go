@@ -1,10 +1,11 @@
-package retain
+package whyfull
 
 import (
 	"bytes"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
@@ -40,11 +41,11 @@ func futureQueueBytes(v message.View, topic string) (total int64) {
 	}
 	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
 	for name := range strings.SplitSeq(string(names), ",") {
-		if isPlainLightQueue(name) {
+		if retain.IsPlainLightQueue(name) {
 			total += metadata.SubscriptionBytes(name)
 		}
 	}
-	return total + lightQueueCount(v)*NameBytes
+	return total + lightQueueCount(v)*retain.NameBytes
 }
 
 func lightQueueCount(v message.View) int64 {
@@ -56,52 +57,25 @@ func lightQueueCount(v message.View) int64 {
 }
 
 // backlogBytes returns what n messages of a reader take.
-func (p *Policy) backlogBytes(r reader, n int64) int64 {
-	topic := r.queue.Topic
-	size := n * p.meanSize(r.queue, r.next)
+func (e *Explainer) backlogBytes(r retain.KeptQueue, n int64) int64 {
+	topic := r.Queue.Topic
+	size := n * e.meanSize(r.Queue, r.Next)
 	switch {
-	case r.repeated: // the reader of the parent counts the records
-		return n*entryBytes + NameBytes
+	case r.Repeated: // the reader of the parent counts the records
+		return n*entryBytes + retain.NameBytes
 	case lite.IsQueue(topic):
-		return size + n*entryBytes + NameBytes + furtherReaderBytes
+		return size + n*entryBytes + retain.NameBytes + furtherReaderBytes
 	case message.HoldsCopies(topic):
-		if v, ok := p.firstKept(r); ok {
+		if v, ok := e.Retention.FirstStored(r.Queue, r.Next); ok {
 			return size + n*futureQueueBytes(v, topic)
 		}
 	}
 	return size
 }
 
-// keptForLightQueues returns how many messages a topic without a subscription keeps only until their light queues finish them.
-func (p *Policy) keptForLightQueues(r reader) int64 {
-	scans := p.scans.Load()
-	if r.group != "" || scans == nil {
-		return 0
-	}
-	scanned := (*scans)[scanKey{queue: r.queue}].kept
-	var n int64
-	for _, m := range scanned {
-		if len(m.copies) > 0 {
-			n++
-		}
-	}
-	return r.lag * n / int64(max(len(scanned), 1))
-}
-
-// firstKept returns the first message of a reader's backlog, if it is readable.
-func (p *Policy) firstKept(r reader) (message.View, bool) {
-	st, q := p.Storage.Store(), r.queue
-	from := max(r.next, st.MinOffset(q.Topic, q.ID))
-	got, err := st.Get(store.GetRequest{Topic: q.Topic, QueueID: q.ID, Offset: from, MaxMessages: 1, MaxBytes: 1 << 20})
-	if err != nil || len(got.Records) == 0 {
-		return nil, false
-	}
-	return got.Records[0], true
-}
-
 // meanSize estimates the bytes of a queue's records from an offset on.
-func (p *Policy) meanSize(q store.QueueID, from int64) int64 {
-	st := p.Storage.Store()
+func (e *Explainer) meanSize(q store.QueueID, from int64) int64 {
+	st := e.Storage.Store()
 	from, end := max(from, st.MinOffset(q.Topic, q.ID)), st.MaxOffset(q.Topic, q.ID)
 	var bytes, count int64
 	gap := max((end-from)/sampleRuns-sampleRun, 0)
