@@ -129,7 +129,8 @@ func (p *Policy) restricted(readers iter.Seq[reader]) iter.Seq[reader] {
 	}
 }
 
-// restrict limits a reader to the messages that it keeps.
+// restrict limits what a reader keeps to durable messages, to those from before its subscription
+// expired, and to those that are popped or within the maximum age, as far as each applies.
 func (p *Policy) restrict(r reader, scan durableScan) reader {
 	onlyDurable, maxAge := p.keepsOnlyDurable(r), p.Meta.MaxAge(r.queue.Topic)
 	if r.expired || !onlyDurable && r.expiredAt.IsZero() && maxAge == 0 {
@@ -140,9 +141,9 @@ func (p *Policy) restrict(r reader, scan durableScan) reader {
 	if onlyDurable {
 		kept = scan.possible()
 	}
-	if r.within != nil {
-		kept = kept.intersect(r.within)
-		r.within = nil
+	if r.keeps != nil {
+		kept = kept.intersect(r.keeps)
+		r.keeps = nil
 	}
 	if !r.expiredAt.IsZero() {
 		if later, err := st.OffsetByTime(q.Topic, q.ID, r.expiredAt.Add(time.Millisecond), store.LowerBoundary); err == nil {
@@ -157,15 +158,15 @@ func (p *Policy) restrict(r reader, scan durableScan) reader {
 		first = max(first, young)
 	}
 	for _, part := range popped {
-		r.within = append(r.within, kept.clip(part.Min, part.Max)...)
+		r.keeps = append(r.keeps, kept.clip(part.Min, part.Max)...)
 	}
-	r.overAge = min(r.within.count(), r.lag)
-	r.within = r.within.union(kept.clip(first, end))
-	r.expired = len(r.within) == 0
-	stored := r.within.clip(0, st.MaxOffset(q.Topic, q.ID))
+	r.overAge = min(r.keeps.count(), r.lag)
+	r.keeps = r.keeps.union(kept.clip(first, end))
+	r.expired = len(r.keeps) == 0
+	stored := r.keeps.clip(0, st.MaxOffset(q.Topic, q.ID))
 	r.lag = min(r.lag, stored.count())
-	if r.only != nil {
-		r.lag = min(r.lag, r.only.countIn(stored))
+	if r.listed != nil {
+		r.lag = min(r.lag, r.listed.intersect(stored).count())
 	}
 	return r
 }

@@ -32,7 +32,7 @@ func (p *Policy) KeptQueues() (list []KeptQueue) {
 		}
 		list = append(list, KeptQueue{
 			Group: r.group, Finisher: r.finisher(), Queue: r.queue, Next: r.next, Lag: r.lag, OverAge: r.overAge,
-			Repeated: r.repeated, Listed: r.only != nil, SubscriptionExpired: !r.expiredAt.IsZero(),
+			Repeated: r.repeated, Listed: r.listed != nil, SubscriptionExpired: !r.expiredAt.IsZero(),
 		})
 	}
 	for i, kept := range list { // the scans are published after the last reader

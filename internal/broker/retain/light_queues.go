@@ -88,7 +88,7 @@ func (s *lightScanner) note(r reader) {
 		return
 	}
 	end, popped := s.policy.Pops.Sparse(pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}, r.next)
-	s.unfinished[r.queue.Topic] = s.unfinished[r.queue.Topic].union(rangesOf(popped).union(rangeFrom(end)))
+	s.unfinished[r.queue.Topic] = s.unfinished[r.queue.Topic].union(offsetsAndFrom(popped, end))
 }
 
 // narrow removes from the reader of a queue without a subscription what only light queues have needed.
@@ -103,14 +103,12 @@ func (s *lightScanner) narrow(r reader, stored store.Range, liteRead bool) reade
 
 // keepingOnly returns r with the messages that a scan has kept or not read, in a queue with an end.
 func (r reader) keepingOnly(scan queueScan, end int64) reader {
-	r.only = &selection{offsets: make([]int64, len(scan.kept)), end: scan.end}
+	offsets := make([]int64, len(scan.kept))
 	for i, m := range scan.kept {
-		r.only.offsets[i] = m.offset
+		offsets[i] = m.offset
 	}
-	r.next = scan.end
-	if len(scan.kept) > 0 {
-		r.next = scan.kept[0].offset
-	}
+	r.listed = offsetsAndFrom(offsets, scan.end)
+	r.next = r.listed[0].Min
 	r.lag = int64(len(scan.kept)) + max(end-scan.end, 0)
 	return r
 }

@@ -70,7 +70,7 @@ func (p *Policy) holdsAny(queues map[store.QueueID][]store.Range) bool {
 	rules := p.Rules()
 	for q, gone := range queues {
 		rule := rules[q]
-		if rule.Hold && len(neededRanges(rule).intersect(ranges(gone).clip(rule.From, math.MaxInt64))) > 0 {
+		if rule.Hold && len(holdIn(rule).offsets().intersect(gone)) > 0 {
 			return true
 		}
 	}
@@ -98,12 +98,12 @@ func (p *Policy) lostBy(r reader, gone ranges) int64 {
 	if len(gone) == 0 || !p.expectsAll(r) {
 		return 0
 	}
-	if r.only != nil {
-		return r.only.countIn(gone)
+	if r.listed != nil {
+		return r.listed.intersect(gone).count()
 	}
 	offsets, next := p.Pops.Outstanding(pop.Key{Group: r.finisher(), Topic: r.queue.Topic, Queue: r.queue.ID})
-	unfinished := selection{offsets, next}
-	lost := unfinished.countIn(gone)
+	unfinished := offsetsAndFrom(offsets, next)
+	lost := unfinished.intersect(gone).count()
 	if lost > 0 {
 		lost -= p.finishedInLiteTopics(r, gone, unfinished)
 	}
@@ -112,7 +112,7 @@ func (p *Policy) lostBy(r reader, gone ranges) int64 {
 
 // finishedInLiteTopics counts the unfinished messages in some ranges of a parent that the group's lite consumers
 // have finished. A group that has changed to ordinary consumers does not lose those.
-func (p *Policy) finishedInLiteTopics(r reader, gone ranges, unfinished selection) (n int64) {
+func (p *Policy) finishedInLiteTopics(r reader, gone, unfinished ranges) (n int64) {
 	parent := r.queue.Topic
 	if !p.Meta.KeepsUnconsumed() || !p.mayHaveReadLite(r.group, parent) {
 		return 0
@@ -136,7 +136,7 @@ func (p *Policy) expectsAll(r reader) bool {
 	topic := r.queue.Topic
 	switch {
 	case r.group == "":
-		return r.within == nil
+		return r.keeps == nil
 	case p.Meta.MaxAge(topic) == 0 || message.HoldsCopies(topic) || message.IsLightQueue(topic):
 		return true
 	}

@@ -80,7 +80,7 @@ func (pp parentProgress) narrow(r reader) reader {
 	r.lag = waiting.count() + end - unread
 	if len(waiting) > 0 {
 		r.next = waiting[0].Min
-		r.within = waiting.union(rangeFrom(unread))
+		r.keeps = waiting.union(rangeFrom(unread))
 	}
 	return r
 }

@@ -62,8 +62,9 @@ func (s *lightScanner) narrowToNeed(r reader, need parentNeed, since int64) read
 		scan.kept = slices.DeleteFunc(slices.Clone(known.kept), func(m keptMessage) bool { return m.offset < first })
 	}
 	poppedTo, popped := p.Pops.Sparse(pop.Key{Group: r.group, Topic: q.Topic, Queue: q.ID}, first)
+	unfinished := offsetsAndFrom(popped, poppedTo)
 	s.continueScan(&scan, q, end, maxKeptSingly, func(v message.View) (keptMessage, bool) {
-		isUnfinished := selection{popped, poppedTo}.contains(v.QueueOffset())
+		isUnfinished := unfinished.contains(v.QueueOffset())
 		return keptMessage{offset: v.QueueOffset()}, isUnfinished && p.isNeeded(r.group, v, need, since)
 	})
 	s.next[key] = scan

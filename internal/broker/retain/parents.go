@@ -46,9 +46,9 @@ type liteBacklog struct {
 	from, end, stored int64 // stored is the time of the first, or 0 if it is unknown
 }
 
-// parentHolds returns the holds that the rules of lite topics cause in their parents.
-func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[string][]string) map[store.QueueID]store.Rule {
-	st, holds := p.Storage.Store(), make(map[store.QueueID]store.Rule)
+// parentHolds returns what the parents must hold, so that they have every message that their lite topics hold.
+func (p *Policy) parentHolds(ofQueues queueHolds, liteQueues map[string][]string) queueHolds {
+	st, ofParents := p.Storage.Store(), make(queueHolds)
 	l := lister{store: st, next: make(map[listingKey]listing), bytesToRead: maxListingBytes}
 	if known := p.listings.Load(); known != nil {
 		l.known = *known
@@ -64,11 +64,11 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 		held := int64(0)
 		span := int64(0)
 		for _, queue := range queues {
-			rule := rules[store.QueueID{Topic: queue}]
-			if !rule.Hold {
+			h, isHeld := ofQueues[store.QueueID{Topic: queue}]
+			if !isHeld {
 				continue
 			}
-			for part, r := range heldRanges(rule).clip(max(rule.From, st.MinOffset(queue, 0)), st.MaxOffset(queue, 0)) {
+			for part, r := range h.span().clip(st.MinOffset(queue, 0), st.MaxOffset(queue, 0)) {
 				b := liteBacklog{listingKey: listingKey{queue, part}, from: r.Min, end: r.Max}
 				stored, _ := st.StoreTime(queue, 0, b.from) // after an error, here and below, everything is held
 				b.stored = max(stored.UnixMilli(), 0)
@@ -85,8 +85,8 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 			if err != nil {
 				from = 0
 			}
-			holdAll := store.Rule{From: from, SparseTo: from}
-			holds[store.QueueID{Topic: parent, ID: id}] = holdAll
+			holdAll := hold{from: from, unfinished: rangeFrom(from)}
+			ofParents[store.QueueID{Topic: parent, ID: id}] = holdAll
 			span += end - from
 		}
 		tolerated := held / 4 // finished messages that are not worth a list
@@ -100,21 +100,22 @@ func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[
 		if needed, ok := l.offsets(backlogs); ok {
 			for id, end := range ends {
 				q := store.QueueID{Topic: parent, ID: id}
-				holds[q] = p.listedHold(holds[q].From, end, needed[id])
+				ofParents[q] = p.listedHold(ofParents[q].from, end, needed[id])
 			}
 		}
 	}
-	return holds
+	return ofParents
 }
 
 // listedHold returns the hold of some offsets between from and end, and of all later ones.
-func (p *Policy) listedHold(from, end int64, offsets []int64) store.Rule {
+func (p *Policy) listedHold(from, end int64, offsets []int64) hold {
+	slices.Sort(offsets)
+	listed := offsetsAndFrom(offsets, end)
 	if p.Meta.KeepsUnconsumed() {
-		return store.Rule{From: from, SparseTo: end, Needed: offsets}
+		return hold{from: from, unfinished: listed}
 	}
 	// Other groups have no holds, and may still read the messages in between, so those must follow the retention.
-	slices.Sort(offsets)
-	return store.Rule{From: from, SparseTo: from, Within: rangesOf(offsets).union(rangeFrom(end))}
+	return hold{from: from, unfinished: rangeFrom(from), keeps: listed}
 }
 
 // lister finds lite messages in their parents. It reads each record only once.

@@ -22,6 +22,11 @@ func rangesOf(offsets []int64) (rs ranges) {
 	return rs
 }
 
+// offsetsAndFrom returns some sorted offsets, and all from end on.
+func offsetsAndFrom(offsets []int64, end int64) ranges {
+	return rangesOf(offsets).clip(0, end).plus(store.Range{Min: end, Max: math.MaxInt64})
+}
+
 func (rs ranges) contains(offset int64) bool {
 	i := sort.Search(len(rs), func(i int) bool { return rs[i].Max > offset })
 	return i < len(rs) && rs[i].Min <= offset
@@ -81,24 +86,12 @@ func (rs ranges) count() (n int64) {
 	return n
 }
 
-// selection is some messages of a queue: the listed offsets, and all from end on.
-type selection struct {
-	offsets []int64 // sorted
-	end     int64
-}
-
-func (s selection) contains(offset int64) bool {
-	_, isListed := slices.BinarySearch(s.offsets, offset)
-	return isListed || offset >= s.end
-}
-
-// countIn returns how many offsets of the ranges are selected.
-func (s selection) countIn(rs ranges) int64 {
-	n := rs.clip(s.end, math.MaxInt64).count()
-	for _, r := range rs.clip(0, s.end) {
-		low, _ := slices.BinarySearch(s.offsets, r.Min)
-		high, _ := slices.BinarySearch(s.offsets, r.Max)
-		n += int64(high - low)
+// offsets lists every offset of the ranges, which must all have an end.
+func (rs ranges) offsets() (list []int64) {
+	for _, r := range rs {
+		for offset := r.Min; offset < r.Max; offset++ {
+			list = append(list, offset)
+		}
 	}
-	return n
+	return list
 }

@@ -19,13 +19,16 @@ type reader struct {
 	queue store.QueueID
 	// next is the first unfinished offset, which may have been deleted. lag counts the stored messages.
 	next, lag int64
-	expired   bool       // KeepUnconsumed does not spare its messages
-	repeated  bool       // another reader counts the same messages
-	only      *selection // nil unless it needs only some messages from next on; see lightScanner
-	expiredAt time.Time  // of a subscription that still keeps its durable messages up to then
-	within    ranges     // nil unless it keeps only these offsets, and lag counts only those; see Policy.restrict
-	listedTo  int64      // below it, within or only decides, whatever the group has popped here
-	overAge   int64      // the part of lag that is popped, and so outlasts the topic's maximum age
+	// keeps limits the offsets that it keeps while they are unfinished, and lag counts only those. nil keeps all.
+	keeps ranges
+	// listed is what it has not finished, if a scan has found that; see lightScanner. If it is nil, next and
+	// the state of POP tell. An unfinished message outside keeps may be deleted, and is then reported.
+	listed    ranges
+	listedTo  int64     // below it, the group's popped messages hold nothing on their own
+	expired   bool      // KeepUnconsumed does not spare its messages
+	repeated  bool      // another reader counts the same messages
+	expiredAt time.Time // of a subscription that still keeps its durable messages up to then
+	overAge   int64     // the part of lag that is popped, and so outlasts the topic's maximum age
 }
 
 // subscriber returns the reader of a subscription, without its queue.
@@ -49,9 +52,9 @@ func (r reader) at(q protocol.ConsumeStats) reader {
 
 // spares reports whether r keeps the message at an offset while that is unfinished.
 func (r reader) spares(offset int64) bool {
-	isWithin := r.within == nil || r.within.contains(offset)
-	isSelected := r.only == nil || r.only.contains(offset)
-	return !r.expired && isWithin && isSelected
+	isKept := r.keeps == nil || r.keeps.contains(offset)
+	isUnfinished := r.listed == nil || r.listed.contains(offset)
+	return !r.expired && isKept && isUnfinished
 }
 
 // keepsDeadLetters reports whether r stands for the dead letters of its group, which only a deletion finishes.

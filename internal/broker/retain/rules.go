@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -53,87 +52,24 @@ type Backlog struct {
 // HasRetentions is the store's hook of that name. It saves most calls of Rules, which visits every lite topic.
 func (p *Policy) HasRetentions() bool { return len(p.Meta.Retentions()) > 0 }
 
-// Rules is the store's hook of that name.
+// Rules tells the store what must outlive its log files in each queue, and what room sends must leave.
 func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	popped := p.PoppedInUse()
 	if !p.Meta.Carries() && len(popped) == 0 {
 		return nil
 	}
-	rules, liteQueues := make(map[store.QueueID]store.Rule), p.LiteTopics()
-	for topic, retention := range p.Meta.Retentions() {
-		for _, queue := range liteQueues[topic] {
-			rules[store.QueueID{Topic: queue}] = store.Rule{Retention: retention}
-		}
-		for id := range p.Storage.Store().QueueCount(topic) {
-			rules[store.QueueID{Topic: topic, ID: id}] = store.Rule{Retention: retention}
-		}
+	c := p.collect(popped)
+	held := holds(c.readers, c.popped)
+	for q, h := range p.parentHolds(held, c.liteQueues) {
+		held.add(q, h)
 	}
-	add := func(q store.QueueID, hold store.Rule) {
-		rule := rules[q]
-		slices.Sort(hold.Needed)
-		if hold.Within != nil {
-			hold.From = max(hold.From, hold.Within[0].Min)
-			hold.SparseTo = max(hold.SparseTo, hold.From) // so that it does not fill the gaps of another hold
-		}
-		if rule.Hold {
-			hold = mergeHolds(hold, rule)
-		}
-		hold.Retention, hold.Hold, hold.Needed = rule.Retention, true, slices.Compact(hold.Needed)
-		hold.NewReaders = rule.NewReaders
-		hold.UnadmittedReaders = rule.UnadmittedReaders
-		hold.PendingBytes = rule.PendingBytes
-		rules[q] = hold
+	for r := range p.inLiteTopics(c.ordinary, c.liteQueues) { // last, because their parents hold these already
+		held.add(r.queue, p.holdOf(r))
 	}
-	hold := func(group string, q store.QueueID, from int64, within ranges) {
-		rule := store.Rule{From: from, SparseTo: from, Within: within}
-		if p.Meta.KeepsUnconsumed() { // else other groups have no holds, and may still read the messages in a gap
-			rule.SparseTo, rule.Needed = p.Pops.Sparse(pop.Key{Group: group, Topic: q.Topic, Queue: q.ID}, from)
-		}
-		add(q, rule)
+	for q, h := range held {
+		c.rules[q] = h.toRule(c.rules[q])
 	}
-	keepsLater := make(map[pop.Key]bool) // a reader of the group keeps the messages after the popped ones
-	ordinary := make(ordinaryBacklogs)
-	if p.Meta.KeepsUnconsumed() {
-		for r := range p.readers() {
-			k := pop.Key{Group: r.group, Topic: r.queue.Topic, Queue: r.queue.ID}
-			if from, ok := popped[k]; ok { // the group may have finished a lite topic's entries in its parent
-				popped[k] = max(from, r.next, r.listedTo)
-				keepsLater[k] = !r.expired && r.within == nil
-			}
-			switch {
-			case r.expired: // it holds nothing
-			case r.only != nil:
-				add(r.queue, store.Rule{From: r.next, SparseTo: r.only.end, Needed: r.only.offsets, Within: r.within})
-			default:
-				hold(r.finisher(), r.queue, r.next, r.within)
-			}
-			p.countFirstOffset(rules, r)
-			if len(liteQueues[r.queue.Topic]) > 0 {
-				p.noteOrdinaryBacklog(ordinary, r)
-			}
-		}
-		p.countSubscribers(rules)
-	}
-	for k, from := range popped {
-		committed, _ := p.Meta.Offsets.Query(k.Group, k.Topic, k.Queue) // pulls have finished the entries below it
-		from = max(from, committed)
-		q, unfinished := store.QueueID{Topic: k.Topic, ID: k.Queue}, ranges(nil)
-		keepsOnlyPopped := p.Meta.MaxAge(k.Topic) > 0 || !keepsLater[k]
-		if keepsOnlyPopped {
-			unfinished = p.unfinished(k, from, math.MaxInt64)
-			if unfinished == nil {
-				continue
-			}
-		}
-		hold(k.Group, q, from, unfinished)
-	}
-	for q, rule := range p.parentHolds(rules, liteQueues) {
-		add(q, rule)
-	}
-	for r := range p.inLiteTopics(ordinary, liteQueues) { // last, because their parents hold these already
-		hold(r.group, r.queue, r.next, r.within)
-	}
-	return rules
+	return c.rules
 }
 
 // PoppedInUse returns the first popped message of each queue that must outlast its file. A backlog that was
@@ -158,32 +94,6 @@ func (p *Policy) SaveRules() {
 // those outlast retention, so the store reports the messages between them as deleted.
 func (p *Policy) unfinished(k pop.Key, first, end int64) ranges {
 	return rangesOf(p.Pops.Unfinished(k, first, end))
-}
-
-// mergeHolds returns a hold of everything that either one holds.
-func mergeHolds(a, b store.Rule) store.Rule {
-	merged := store.Rule{From: min(a.From, b.From), SparseTo: min(a.SparseTo, b.SparseTo), Needed: slices.Concat(a.Needed, b.Needed)}
-	slices.Sort(merged.Needed)
-	if a.Within != nil || b.Within != nil {
-		merged.Within = neededRanges(a).union(neededRanges(b))
-	}
-	return merged
-}
-
-// neededRanges is heldRanges without the gaps below SparseTo.
-func neededRanges(hold store.Rule) ranges {
-	needed := rangesOf(hold.Needed).union(rangeFrom(hold.SparseTo))
-	if hold.Within == nil {
-		return needed.clip(hold.From, math.MaxInt64)
-	}
-	return needed.intersect(hold.Within)
-}
-
-func heldRanges(hold store.Rule) ranges {
-	if hold.Within == nil {
-		return rangeFrom(hold.From)
-	}
-	return hold.Within
 }
 
 // Kept returns what KeepUnconsumed spares, the largest backlog first.
