@@ -132,8 +132,8 @@ func TestFrontEndsSendNoRequests(t *testing.T) {
 		for _, pkg := range []string{"internal/client/admin", "internal/client", "internal/client/namespace", "remoting"} {
 			assert.NotContains(t, f.imports, modulePath+"/"+pkg, "%s: %s", f.path, remedy)
 		}
-		if f.path == "internal/cli/serve/registration.go" {
-			continue // it wraps the servers' own transport
+		if f.path == "internal/cli/serve/registration.go" || f.path == "internal/cli/serve/proxy_routes.go" {
+			continue // they are parts of the servers
 		}
 		for n := range ast.Preorder(f.ast) {
 			s, ok := n.(*ast.SelectorExpr)

@@ -171,6 +171,7 @@ var purePackages = []string{"internal/node/metrics", "message", "protocol", "reb
 var allowedVars = map[string]map[string]string{
 	"internal/node/metrics/histogram.go":  {"bounds": "bucket bounds, never written"},
 	"internal/broker/replication/boot.go": {"bootID": "identifies the machine's boot, never written"},
+	"store/internal/commitlog/zeros.go":   {"zeros": "the source of writes, never written"},
 	"types.go": {
 		"FromLastOffset":  "a value of an opaque type, part of the API",
 		"FromEnd":         "a value of an opaque type, part of the API",

@@ -152,8 +152,8 @@ var (
 
 // locateBroker returns the settings of the broker of -b. Its first success is errReopen. Later sessions
 // reach the broker at -b, because its address in the routes is often meant for another host. They use
-// its name servers unless others are given.
-func (m *mqadmin) locateBroker(ctx context.Context, s *Session) (map[string]string, error) {
+// its name servers unless others are given, and with always in addition to those.
+func (m *mqadmin) locateBroker(ctx context.Context, s *Session, always bool) (map[string]string, error) {
 	settings, err := s.Admin.BrokerSettings(ctx, m.broker)
 	if err != nil || m.redirect.To != "" {
 		return settings, err
@@ -161,8 +161,13 @@ func (m *mqadmin) locateBroker(ctx context.Context, s *Session) (map[string]stri
 	m.redirect.From = net.JoinHostPort(settings["brokerIP1"], settings["listenPort"])
 	m.redirect.To = m.broker
 	given := m.NameServers != nil || m.Env.Vars["NAMESRV_ADDR"] != ""
-	if !given && settings["namesrvAddr"] != "" {
+	switch {
+	case settings["namesrvAddr"] == "":
+	case !given:
 		m.NameServers = format.SplitList(settings["namesrvAddr"])
+	case always:
+		all := slices.Concat(s.NameServers, format.SplitList(settings["namesrvAddr"]))
+		m.NameServers = slices.Compact(slices.Sorted(slices.Values(all)))
 	}
 	return nil, errReopen
 }
@@ -177,7 +182,7 @@ func (m *mqadmin) masters(ctx context.Context, s *Session) ([]pocketmq.BrokerDat
 func (m *mqadmin) selectMasters(ctx context.Context, s *Session) (groups []pocketmq.BrokerData, others bool, err error) {
 	var name string
 	if m.broker != "" {
-		settings, err := m.locateBroker(ctx, s)
+		settings, err := m.locateBroker(ctx, s, false)
 		if err != nil {
 			return nil, false, err
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // printValues prints one line for each key. layout has two verbs, for the key and its value.
@@ -76,42 +76,33 @@ func (m *mqadmin) getBrokerConfig() *cobra.Command {
 
 func (m *mqadmin) brokerStatus() *cobra.Command {
 	cmd := m.command("brokerStatus", "print the brokers' statistics", "-c DefaultCluster", "broker stats", nil, func(ctx context.Context, s *Session) error {
+		isOther := func(pocketmq.BrokerStats) bool { return false }
 		if m.broker != "" {
-			values, err := brokerFigures(ctx, s, m.broker)
+			settings, err := m.locateBroker(ctx, s, true) // with -b, RocketMQ's mqadmin ignores a wrong -n
 			if err != nil {
 				return err
 			}
-			return m.printValues("", figureLayout, values)
+			isOther = func(b pocketmq.BrokerStats) bool { // by name, because only mqbroker reports its address
+				return b.Name != settings["brokerName"] || fmt.Sprint(b.ID) != settings["brokerId"]
+			}
 		}
 		brokers, err := s.Admin.BrokerStats(ctx)
 		if err != nil {
 			return err
 		}
+		brokers = slices.DeleteFunc(brokers, isOther)
 		if len(brokers) == 0 {
 			return fmt.Errorf("%w: see mqadmin clusterList", errNoBroker)
 		}
 		for _, b := range brokers {
-			layout := fmt.Sprintf("%-24s %s", strings.ReplaceAll(format.Escaped(b.Addr), "%", "%%"), figureLayout)
+			layout := figureLayout
+			if m.broker == "" {
+				layout = fmt.Sprintf("%-24s %s", strings.ReplaceAll(format.Escaped(b.Addr), "%", "%%"), figureLayout)
+			}
 			err = errors.Join(err, b.Err, m.printValues("", layout, b.Values))
 		}
 		return err
 	})
 	m.defineTarget(cmd)
 	return cmd
-}
-
-// brokerFigures returns the statistics of the broker at addr. It needs no name server.
-func brokerFigures(ctx context.Context, s *Session, addr string) (map[string]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
-	defer cancel()
-	conn, err := s.transport.DialBroker(ctx, protocol.Dial{Node: s.script, Addr: addr, Credentials: s.credentials})
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close() // its only call has returned
-	info, err := protocol.Call(ctx, protocol.FromBrokerConn(conn), &protocol.GetRuntimeInfoRequest{})
-	if err != nil {
-		return nil, fmt.Errorf("statistics of the broker at %s: %w", addr, err)
-	}
-	return info.Values, nil
 }
