@@ -38,7 +38,8 @@ func (r results) chart() string {
 	for _, row := range chartRows {
 		y = r.drawWorkload(&bars, row, y)
 	}
-	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="13" fill="#1b2430">
+	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d"
+ font-family="sans-serif" font-size="13" fill="#1b2430">
 <rect x="0.5" y="0.5" width="%d" height="%d" rx="8" fill="#fff" stroke="#dbe0e8"/>
 <text x="16" y="28" font-size="15" font-weight="bold">Messages per second, with each send synced to disk</text>
 <text x="16" y="48" fill="#5c6878">%d-byte bodies. Longer is better, and each workload has its own scale.</text>

@@ -143,7 +143,8 @@ func (p progressFlags) showQueues(ctx context.Context, s *Session) error {
 		return err
 	}
 	if len(queues) == 0 { // scripts take a total of 0 to mean that the consumer has finished
-		_, err := fmt.Fprintf(s.Env.Err, "pocketmq mqadmin: the lag of group %s is unknown until it consumes: check its name, or name an existing topic with -t\n", p.group)
+		_, err := fmt.Fprintf(s.Env.Err, "pocketmq mqadmin: the lag of group %s is unknown until it consumes: "+
+			"check its name, or name an existing topic with -t\n", p.group)
 		return err
 	}
 	clientColumn := ""

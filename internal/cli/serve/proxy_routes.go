@@ -71,7 +71,8 @@ func (r proxyRoutes) ownPart(all protocol.TopicRoute) (any, error) {
 		Brokers: slices.DeleteFunc(all.Brokers, func(b protocol.BrokerData) bool { return b.BrokerName != r.brokerName }),
 	}
 	if len(own.Brokers) == 0 {
-		return nil, protocol.Errorf(protocol.TopicNotExist, "the proxy's broker %s lacks the topic: give clients of other brokers the address of a name server", r.brokerName)
+		return nil, protocol.Errorf(protocol.TopicNotExist, "the proxy's broker %s lacks the topic: "+
+			"give clients of other brokers the address of a name server", r.brokerName)
 	}
 	own.Brokers[0].Addrs = map[int64]string{r.brokerID: r.addr}
 	return &protocol.GetRouteResponse{Route: own}, nil
