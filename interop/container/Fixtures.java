@@ -128,6 +128,8 @@ public final class Fixtures {
         try {
             compose("absolute-paths", "up", "-d");
             compose("absolute-paths", "exec", "-T", "broker", "bash", "-c", "until (</dev/tcp/localhost/8081) 2>/dev/null; do sleep 0.05; done");
+            // The name server may have started after the broker's first attempt to register.
+            compose("absolute-paths", "exec", "-T", "namesrv", "sh", "-c", "until sh mqadmin clusterList | grep -q broker-; do sleep 0.05; done");
             exchange("127.0.0.1:9876", "orders", 1);
             exchangeOverGrpc(8081);
         } finally {
