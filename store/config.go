@@ -284,10 +284,3 @@ func (c Config) validate() error {
 	}
 	return errors.Join(errs...)
 }
-
-// offerInternalMethods gives the broker the operations that are not part of the public API.
-func (c Config) offerInternalMethods(s *Store) {
-	if c.Internal.Opened != nil {
-		c.Internal.Opened(storeapi.Methods{EachLightCopy: s.eachLightCopy})
-	}
-}

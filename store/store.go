@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/disk/abspath"
+	"github.com/pocketmq/pocketmq/internal/disk/storeapi"
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
@@ -128,7 +129,9 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.guard.count = s.retention.surveyForSpace
 	go s.flusher.run()
 	go s.janitor.run()
-	cfg.offerInternalMethods(s)
+	if cfg.Internal.Opened != nil {
+		cfg.Internal.Opened(storeapi.Methods{EachLightCopy: s.eachLightCopy})
+	}
 	return s, nil
 }
 
