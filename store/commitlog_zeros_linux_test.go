@@ -87,11 +87,12 @@ func TestZerosAreWrittenOnlyWhereTheyHelp(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		change func(*Config)
-		body   int
+		bodies []int // sizes, in turn
 	}{
-		"no caller waits": {change: func(c *Config) { c.SyncFlush = false }},
-		"ephemeral":       {change: func(c *Config) { c.Throwaway = true }},
-		"large writes":    {change: func(*Config) {}, body: 4 << 10},
+		"no caller waits":    {change: func(c *Config) { c.SyncFlush = false }},
+		"ephemeral":          {change: func(c *Config) { c.Throwaway = true }},
+		"large writes":       {change: func(*Config) {}, bodies: []int{4 << 10}},
+		"mostly large bytes": {change: func(*Config) {}, bodies: []int{8 << 10, 1, 1, 1, 1, 1, 1, 1}},
 		"little space": {change: func(c *Config) {
 			c.MinFreeBytes = 64 << 20
 			c.FreeBytes = func(string) (int64, error) { return 70 << 20, nil }
@@ -102,8 +103,12 @@ func TestZerosAreWrittenOnlyWhereTheyHelp(t *testing.T) {
 				cfg := zerosConfig(t)
 				tc.change(&cfg)
 				s := mustOpen(t, cfg)
-				for range 200 {
-					put(t, s, "T", 0, "m"+strings.Repeat("x", tc.body))
+				sizes := tc.bodies
+				if sizes == nil {
+					sizes = []int{1}
+				}
+				for i := range 200 {
+					put(t, s, "T", 0, strings.Repeat("x", sizes[i%len(sizes)]))
 					require.Zero(t, zerosIn(t, cfg.Dir, s))
 				}
 			})

@@ -63,7 +63,7 @@ type Log struct {
 	pending int64 // bytes in batch
 	last    int64 // position of the last entry in batch
 
-	committed int64 // bytes of the last Commit
+	largeExcess int64 // bytes; see noteWrite
 
 	// prepare guards prepared and the directory next.tmp.
 	prepare  sync.Mutex

@@ -85,7 +85,8 @@ func (c *Log) Commit() error {
 	}
 	f.headerDue = false
 	f.size.Add(c.pending)
-	c.committed, c.pending = c.pending, 0
+	c.noteWrite(c.pending)
+	c.pending = 0
 	c.written.Store(c.last)
 	if c.Ephemeral {
 		c.synced.Store(c.last)

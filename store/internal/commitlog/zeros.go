@@ -24,19 +24,32 @@ const (
 // zeros is never modified.
 var zeros [maxZeros]byte
 
+// noteWrite keeps largeExcess, which is positive while most recent bytes have come in writes that are too large for
+// zeros. Its limit lets small writes regain their zeros soon.
+func (c *Log) noteWrite(size int64) {
+	if size*minWritesPerZeros > c.fullZeros() {
+		c.largeExcess = min(c.largeExcess+size, maxZeros)
+	} else {
+		c.largeExcess = max(c.largeExcess-size, 0)
+	}
+}
+
+// fullZeros returns how many zeros a large log gets at once.
+func (c *Log) fullZeros() int64 { return min(maxZeros, c.FileSize/zerosPerFile) }
+
 // WriteZerosAhead writes new zeros if the last Commit has used them up. They at most double a small log. Only the
 // leader calls it.
 func (c *Log) WriteZerosAhead() {
 	f := c.active
 	size := f.size.Load()
 	isIdentified := f.id != vfs.FileID{} // checkPath cannot tell a copy with zeros by its size
-	if size < f.zerosEnd || !isIdentified {
+	if size < f.zerosEnd || !isIdentified || c.largeExcess > 0 {
 		return
 	}
-	length := min(maxZeros, c.FileSize/zerosPerFile, c.Size())
+	length := min(c.fullZeros(), c.Size())
 	end := min(size+length, c.FileSize) // so that a full file has none
 	end -= end % vfs.BlockSize
-	if end-size < minWritesPerZeros*c.committed {
+	if end <= size {
 		return
 	}
 	f.zerosEnd = end
