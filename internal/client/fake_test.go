@@ -188,6 +188,11 @@ func (c *fakeBrokerConn) UnregisterClient(_ context.Context, r *protocol.Unregis
 	return &protocol.UnregisterClientResponse{}, nil
 }
 
+// GetMinOffset serves the probe that Lost sends while calls are in flight.
+func (c *fakeBrokerConn) GetMinOffset(context.Context, *protocol.GetMinOffsetRequest) (*protocol.GetMinOffsetResponse, error) {
+	return new(protocol.GetMinOffsetResponse), nil
+}
+
 func (c *fakeBrokerConn) GetMaxOffset(context.Context, *protocol.GetMaxOffsetRequest) (*protocol.GetMaxOffsetResponse, error) {
 	c.b.note("call")
 	return &protocol.GetMaxOffsetResponse{}, nil

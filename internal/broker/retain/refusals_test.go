@@ -15,9 +15,9 @@ func TestARefusalIsNewOnceASecondAndCountsForAMinute(t *testing.T) {
 		require.True(t, p.NoteRefusal())
 		require.True(t, p.refusesSends())
 
-		time.Sleep(time.Second - 1)
+		time.Sleep(time.Second - time.Nanosecond)
 		require.False(t, p.NoteRefusal())
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.True(t, p.NoteRefusal())
 
 		time.Sleep(time.Minute)
