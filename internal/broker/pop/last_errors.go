@@ -19,9 +19,10 @@ func (s *Service) errorAt(failedAt int64) string {
 	return string(reason)
 }
 
-// keepErrors stores the errors of rewritten entries again, so that they outlast their files too. Call it
-// within lockedAll. No space was set aside for them, so they take at most half of the room for sends.
-func (s *Service) keepErrors(rewritten []change) {
+// errorRecords returns the records that store the errors of rewritten entries again, so that they outlast their
+// files too. Call it before the entries are rewritten, which releases those files. No space was set aside for the
+// errors, so they take at most half of the room for sends.
+func (s *Service) errorRecords(rewritten []change) []message.Record {
 	var failed []change
 	for _, c := range rewritten {
 		for i, e := range c.leased {
@@ -31,7 +32,7 @@ func (s *Service) keepErrors(rewritten []change) {
 		}
 	}
 	if len(failed) == 0 {
-		return
+		return nil
 	}
 	room := s.Log.Storage.Store().Usage().RoomBytes
 	var records []message.Record
@@ -47,6 +48,14 @@ func (s *Service) keepErrors(rewritten []change) {
 			break
 		}
 		records = append(records, record)
+	}
+	return records
+}
+
+// keepErrors appends the result of errorRecords after the rewritten entries. Call it within lockedAll.
+func (s *Service) keepErrors(rewritten []change, records []message.Record) {
+	if len(records) == 0 {
+		return
 	}
 	_ = s.Log.AppendWith(replication.Options{Purpose: store.ForOutcome}, records...) // a failure loses only the errors
 	s.noteWritten(rewritten...)

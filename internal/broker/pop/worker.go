@@ -209,9 +209,10 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 			changes = append(changes, idle...)
 		}
 	}
+	lastErrors := w.errorRecords(changes)
 	err := w.appendAll(changes)
 	if err == nil && len(changes) > 0 && wanted.Last > 0 {
-		w.keepErrors(changes)
+		w.keepErrors(changes, lastErrors)
 		if err = st.Sync(w.Log.Env.Tasks.Context()); err == nil {
 			st.DeleteExpired() // the deletion has waited for this
 		}
