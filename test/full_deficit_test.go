@@ -283,8 +283,8 @@ func TestLargeRetriesAreDeliveredAfterAGroupJoinsLate(t *testing.T) {
 	joins := map[string]time.Duration{"before the first commit": 3675 * time.Millisecond, "after it": 5200 * time.Millisecond}
 	eachInBubble(t, joins, func(t *testing.T, joinsAfter time.Duration) {
 		broker := pocketmq.BrokerConfig{
-			MinFreeBytes: smallLimit / 6, CommitLogFileSize: smallLimit / 64,
-			FreeBytes: func(dir string) (int64, error) { return max(smallLimit+80<<10-diskUsage(dir), 0), nil },
+			MinFreeBytes: smallestDisk / 6, CommitLogFileSize: smallestDisk / 64,
+			FreeBytes: func(dir string) (int64, error) { return max(smallestDisk-diskUsage(dir), 0), nil },
 		}
 		c := run(t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), Durable: true, Groups: pair(0, broker),
@@ -293,7 +293,7 @@ func TestLargeRetriesAreDeliveredAfterAGroupJoinsLate(t *testing.T) {
 		p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
 		send := func(delay time.Duration) error {
 			defer synctest.Wait()
-			return second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 320_000), Delay: delay}))
+			return second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 2_500_000), Delay: delay}))
 		}
 		for range 4 {
 			require.NoError(t, send(time.Minute))

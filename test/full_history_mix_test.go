@@ -80,6 +80,10 @@ const (
 )
 
 const (
+	// smallestDisk is the supported minimum for a disk.
+	smallestDisk = 32_000_000
+	// recordBytes is about what a record takes besides its body.
+	recordBytes = 200
 	// largestBody is the default of BrokerConfig.MaxMessageSize. The history shrinks a large body until it is accepted.
 	largestBody = 4 << 20
 	// manyKeys of one or two characters take about four times as much in the index as in the log.
@@ -177,7 +181,21 @@ func drawFullMix(rng *rand.Rand) fullMix {
 	}
 	m.Redeploys = rng.IntN(3) == 0
 	m.ShortRuns = rng.IntN(8) == 0
+	if m.OnDisk {
+		m.scaleToDisk()
+	}
 	return m
+}
+
+// scaleToDisk turns a mix for smallLimit into one for smallestDisk. The messages grow too, so that as many fill it.
+func (m *fullMix) scaleToDisk() {
+	const factor = 8
+	m.Limit = m.Limit * smallestDisk / smallLimit
+	m.RetentionBytes *= factor
+	m.Bodies = slices.Clone(m.Bodies)
+	for i, size := range m.Bodies {
+		m.Bodies[i] = min(factor*(size+recordBytes)-recordBytes, largestBody)
+	}
 }
 
 func (m *fullMix) has(f fullFault) bool { return slices.Contains(m.Faults, f) }

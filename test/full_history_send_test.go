@@ -48,11 +48,11 @@ func (h *fullHistory) sendSome() { h.sendBytes(h.rng.Int64N(h.room() / 4)) }
 
 // sendBytes sends messages of the mix until they take about that much log, or a few are refused.
 func (h *fullHistory) sendBytes(bytes int64) {
-	const (
-		recordBytes    = 200 // besides the body
-		batchBytes     = 16 << 10
-		bytesPerSecond = 512 << 10
-	)
+	const batchBytes = 16 << 10
+	bytesPerSecond := int64(512 << 10)
+	if h.mix.OnDisk {
+		bytesPerSecond = h.limit / 8
+	}
 	if h.limit == 0 { // a larger backlog only takes longer
 		bytes = min(bytes, 2*smallLimit-h.size())
 	}
@@ -75,7 +75,7 @@ func (h *fullHistory) sendBytes(bytes int64) {
 		accepted += count
 		bytes -= cost
 		if h.mix.OnDisk || !h.mix.Bursts { // FreeBytes cannot stop a burst as a real disk does
-			time.Sleep(time.Duration(cost) * time.Second / bytesPerSecond)
+			time.Sleep(time.Duration(cost) * time.Second / time.Duration(bytesPerSecond))
 		}
 	}
 	h.rec.Op("sent %d messages, and %d were refused; the directory has %d KiB", accepted, refused, h.size()>>10)

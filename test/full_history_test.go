@@ -630,7 +630,7 @@ func (h *fullHistory) awaitRoom(deadline time.Time) {
 func (h *fullHistory) sendLargest() {
 	deadline := time.Now().Add(refillTime)
 	h.awaitRoom(deadline)
-	m := fullMessage{size: int(h.limit/8 + h.rng.Int64N(h.limit/10)), route: h.mix.Routes[0], timing: atOnce}
+	m := fullMessage{size: min(int(h.limit/8+h.rng.Int64N(h.limit/10)), largestBody), route: h.mix.Routes[0], timing: atOnce}
 	h.rec.Op("send the large message %+v", m)
 	isDecided := func() bool { return h.send(m, 1) || strings.Contains(h.refusal.Error(), "also when it is empty") }
 	isDecidedInOneRun := func() bool { // only the run that refuses a large message frees space for it

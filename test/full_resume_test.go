@@ -30,6 +30,9 @@ func TestResumingDuringAnOutageDoesNotStopAFullBroker(t *testing.T) {
 					Limit: smallLimit, OnDisk: onDisk, Readers: readers, Routes: []messageRoute{readers[0].route()},
 					Failures: []handlerFailure{failure}, RetryIn: 30 * time.Second, MaxReconsume: 1 << 20, LiteNames: 4, Discards: true,
 				}
+				if onDisk {
+					mix.scaleToDisk()
+				}
 				t.Run(fmt.Sprint(readers, failure, ",OnDisk=", onDisk), func(t *testing.T) { resumeHistory(t, mix) })
 			}
 		}
@@ -41,7 +44,7 @@ func resumeHistory(t *testing.T, mix fullMix) {
 	sizes := []int{600_000, 300_000, 150_000}
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(1, len(sizes))), func(t *testing.T, rec *testenv.Run) {
 		h := newFullHistory(t, rec, func(*rand.Rand) fullMix { return mix })
-		m := fullMessage{size: sizes[rec.Seed%uint64(len(sizes))], route: mix.Routes[0], timing: inOpenTransaction}
+		m := fullMessage{size: min(sizes[rec.Seed%uint64(len(sizes))]*int(mix.Limit/smallLimit), largestBody), route: mix.Routes[0], timing: inOpenTransaction}
 		for h.send(m, 1) { // one at a time, because checks do not count at a full broker
 			h.sleep(transactionImmunity + time.Minute)
 		}
