@@ -54,8 +54,6 @@ type cost struct {
 	keys int64
 	// keyDensity is the most bytes of key index per byte of one of its records.
 	keyDensity float64
-	// resumes marks a resumed transaction. Its original stays until a consumer has finished it.
-	resumes bool
 }
 
 // costOf returns the cost of a batch. The later cost of a delivery was admitted with its message,
@@ -83,7 +81,6 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		case waits:
 			k.later += waitingBytes + c.waitingCost(record)
 			k.fanOut = max(k.fanOut, c.fanOutOf(record))
-			k.resumes = p == ForReplacement && !isOutcomeTopic(destinationOf(record))
 		case !c.keeps():
 			continue
 		case r.light > 0:

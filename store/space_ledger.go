@@ -199,8 +199,6 @@ func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 				free += l.mu.overlap
 			}
 			floor = fitFloor(k.bytes)
-		case k.resumes && unseen.bytes+l.floorGrowth(lim, unseen, ForMessage)+k.bytes+k.later > state.floors[i].resumable:
-			floor = unreachableFloor
 		default:
 			floor = max(state.floors[i].of(p, k)+l.floorGrowth(lim, unseen, p)+k.later+k.bytes, l.stepFloor(lim, free, k))
 			free += l.mu.step.borrowed

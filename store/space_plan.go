@@ -32,7 +32,7 @@ func (s *survey) load(cfg *Config, reach int) load {
 	peak := slices.Max(growth)
 	ld := load{
 		debt: peak + s.owed, largest: s.largest, gain: s.withKeys(peak - slices.Max(growth[reach:])),
-		outcomes: s.withMostKeys(s.outcomes), postponed: s.postponed, pinnedState: s.pinnedState, resumes: s.resumes, waiting: s.waiting,
+		outcomes: s.withMostKeys(s.outcomes), postponed: s.postponed, pinnedState: s.pinnedState, waiting: s.waiting,
 		readers: s.readers, consumed: s.consumed,
 	}
 	var newFiles int64

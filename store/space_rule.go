@@ -58,10 +58,7 @@ type load struct {
 	postponed int64
 	// pinnedState is the part of live that Config.Pins gives in bytes. It grows with deliveries that stay unfinished.
 	pinnedState int64
-	// resumes is the debt that resuming the discarded transactions adds. It causes no deficit,
-	// because it includes those that are resumed but not yet consumed.
-	resumes int64
-	readers readerLoad
+	readers     readerLoad
 	// consumed is the debt that an offset reset, a subscription or Store.AdmitReaders can add.
 	consumed int64
 	waiting  bool // some of the live records have yet to enter their queues
@@ -123,7 +120,7 @@ func (l limit) reserved(ld load) int64 {
 }
 
 func (l limit) reservedIfOwed(ld load) int64 {
-	return ld.debt + ld.consumed + ld.resumes + l.shares(ld).total()
+	return ld.debt + ld.consumed + l.shares(ld).total()
 }
 
 // needed returns the free space below which the store is full. The margin lets a measurement see
@@ -153,9 +150,6 @@ type floors struct {
 	outcome, replacement, delivery, receipt int64
 	// postponement is for a delivery that has a later cost. It makes a retry or a dead letter wait again.
 	postponement int64
-	// resumable is the most that resumed transactions may add. They become ordinary
-	// messages, which may fail, so they must leave the unused share of outcomes.
-	resumable int64
 
 	gain    int64 // the least gain that is worth cleaning
 	room    int64 // that they assume
@@ -165,8 +159,8 @@ type floors struct {
 // room returns the free space less the debt after a full pass of the cleaner.
 func (l limit) room(ld load) int64 { return l.free - ld.debt + ld.gain }
 
-// missing returns how much room is lacking for resumes and for the shares from deliveries down. It is negative if there is more.
-func (l limit) missing(ld load) int64 { return l.shares(ld).belowOutcomes() + ld.resumes - l.room(ld) }
+// missing returns how much room is lacking for the shares from deliveries down. It is negative if there is more.
+func (l limit) missing(ld load) int64 { return l.shares(ld).belowOutcomes() - l.room(ld) }
 
 // limitsPins reports whether the pinned state has used up the share of outcomes. A small state is not the cause of a deficit.
 func (l limit) limitsPins(ld load) bool {
@@ -181,10 +175,9 @@ func (l limit) floors(ld load, room int64) floors {
 	f := l.floorsInRoom(ld, sh, room)
 	f.room = room
 	beyondShares := max(room+min(ld.outcomes, sh.outcomes)-sh.total(), 0)
-	f.outcome += min(ld.resumes+ld.consumed, beyondShares)
+	f.outcome += min(ld.consumed, beyondShares)
 	missing := l.missing(ld)
 	f.replacement, f.postponement = f.delivery, f.delivery
-	f.resumable = l.unit()/4 - missing - max(sh.outcomes-ld.outcomes, 0)
 	if missing > l.unit()/4 {
 		f.replacement = unreachableFloor
 	}

@@ -122,17 +122,6 @@ func TestASmallDeficitLeavesAStepWithinMaxBytes(t *testing.T) {
 	}
 }
 
-func TestResumedTransactionsLeaveTheShareOfOutcomes(t *testing.T) {
-	t.Parallel()
-	l := limit{min: 1 << 20, ofDir: true, keeps: true}
-	ld := load{live: 5 << 20, step: 256 << 10, largest: 128 << 10}
-	sh := l.shares(ld)
-	for _, ld.outcomes = range []int64{0, sh.outcomes / 2, sh.outcomes} {
-		l.free = sh.total() - ld.outcomes
-		assert.Equal(t, l.unit()/4, l.floors(ld, l.room(ld)).resumable, "with %d bytes of outcomes", ld.outcomes)
-	}
-}
-
 func TestGrowingFilesDoNotHideTheSpaceOfADeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const growth = 1 << 20

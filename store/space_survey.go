@@ -23,9 +23,8 @@ type surveyor struct {
 	// mu guards what earlier surveys have read, so that a survey reads only what is new. It is taken with no other lock.
 	mu struct {
 		sync.Mutex
-		runs      map[DeletionReason]runCache
-		waiting   map[int64]waitingRecord // by position
-		discarded map[*consumequeue.Queue]discardedScan
+		runs    map[DeletionReason]runCache
+		waiting map[int64]waitingRecord // by position
 	}
 }
 
@@ -36,8 +35,7 @@ type waitingRecord struct {
 	keyDensity  float64 // see cost
 	keyBytes    int64   // see furtherKeyBytes
 	isOutcome   bool
-	liteTopic   string      // the queue of the one that it will enter, or ""
-	resume      *resumeCost // of the retry of a discarded transaction
+	liteTopic   string // the queue of the one that it will enter, or ""
 }
 
 // pin is an item of Config.Pins.
@@ -85,11 +83,6 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 	}
 	c.addPins(pins)
 	c.addReaders(rules)
-	if why == DeletedForSpace {
-		if err := c.addDiscarded(needs); err != nil {
-			return nil, err
-		}
-	}
 	c.addUndispatched()
 	c.addDerivedFiles()
 	if sv.mu.runs == nil {
@@ -215,7 +208,6 @@ func (c *counting) readWaiting(position int64) waitingRecord {
 		keyBytes:   furtherKeyBytes(record),
 		isOutcome:  isOutcomeTopic(destinationOf(record)),
 		liteTopic:  liteQueueOf(record),
-		resume:     c.cfg.resumeCostOf(record),
 	}
 }
 
@@ -241,7 +233,6 @@ type survey struct {
 	outcomes    int64      // see load
 	pinnedState int64      // see load
 	postponed   int64      // see load
-	resumes     int64      // see load
 	consumed    int64      // see load
 	readers     readerLoad // see load
 	waiting     bool       // see load

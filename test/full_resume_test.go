@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
@@ -116,44 +115,5 @@ func resumeRetries(t *testing.T, liteTopic string, lightQueues ...string) {
 		for began := time.Now(); handled.Load() < want; time.Sleep(10 * time.Second) {
 			require.Less(t, time.Since(began), 30*time.Minute, "%d of %d are handled: %+v", handled.Load(), want, r.c.Master("broker-a").Status().Kept)
 		}
-	})
-}
-
-func TestADiscardedTransactionKeepsTheRoomForItsLightQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		const size, queues, queueBytes = 200 << 10, 1000, 550
-		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
-		checkedProducer(t, r.c, pocketmq.TransactionUnknown)
-		// fits sends until the broker is full, and deletes those messages again.
-		fits := func() (bytes int) {
-			time.Sleep(3 * time.Minute)
-			require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "filler"}))
-			p := producer(t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
-			m := pocketmq.Message{Topic: "filler", Body: make([]byte, 32<<10)}
-			for second(p.Send(t.Context(), new(m))) == nil {
-				bytes += len(m.Body)
-				time.Sleep(2 * time.Second)
-			}
-			require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), "filler"))
-			return bytes
-		}
-		prepareRaw(t, r.c, "T", strings.Repeat("x", size), message.PropInnerMultiDispatch, "%LMQ%"+strings.Join(numbers(queues), ",%LMQ%"))
-		limit := smallLimit*2/3 - size - queues*queueBytes // a third is for the shares and the broker's other files
-		assert.Less(t, fits(), limit, "discarded")
-
-		var failure atomic.Pointer[error]
-		failure.Store(new(pocketmq.RetryIn(errTrial, time.Hour)))
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic),
-			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return *failure.Load() })})
-		assert.Less(t, fits(), limit, "a retry")
-
-		failure.Store(new(pocketmq.DeadLetter(errTrial)))
-		require.NoError(t, r.c.FastForward(t.Context(), time.Hour))
-		assert.Less(t, fits(), limit, "a dead letter")
-		crashAndRestart(t, r.c)
-		assert.Less(t, fits(), limit, "after a restart")
-
-		require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), message.DLQTopic("resumer")))
-		assert.Greater(t, fits(), limit+queues*queueBytes)
 	})
 }

@@ -17,8 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/broker/metadata"
-	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -150,7 +148,7 @@ func TestAFullBrokerCountsItsLightQueues(t *testing.T) {
 	}
 }
 
-func TestAFullBrokerCountsTheLightQueuesOfDiscardedTransactions(t *testing.T) {
+func TestAFullBrokerNamesDiscardedTransactions(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newUnreadRig(t)
 		unknown := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
@@ -161,8 +159,8 @@ func TestAFullBrokerCountsTheLightQueuesOfDiscardedTransactions(t *testing.T) {
 		time.Sleep(20 * time.Minute)
 		refusal := r.refusal(unreadBody, func(int) pocketmq.Message { return pocketmq.Message{} })
 		assert.Contains(t, refusal, "5 discarded transactions in topic "+message.DiscardedTransactionTopic)
-		perQueue := retain.NameBytes + metadata.SubscriptionBytes(inboxNames(0, 1)[0])
-		assert.InEpsilon(t, 5*(unreadBody+queues*perQueue)>>10, offeredKiB(t, refusal), 0.1)
+		names := len(strings.Join(inboxNames(0, queues), ","))
+		assert.InEpsilon(t, 5*(unreadBody+names)>>10, offeredKiB(t, refusal), 0.1)
 	})
 }
 

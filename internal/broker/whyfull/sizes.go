@@ -6,7 +6,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
-	"github.com/pocketmq/pocketmq/internal/rocketmq/discarded"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -34,9 +33,9 @@ func PendingBytes(v message.View, topic string) int64 {
 }
 
 // futureQueueBytes returns the cost of the light queues and lite topics that a record for a topic has yet to enter.
-// A retry or a dead letter enters none, unless it is a discarded transaction, which can be resumed.
+// A retry or a dead letter enters none.
 func futureQueueBytes(v message.View, topic string) (total int64) {
-	if _, isDiscarded := discarded.Of(v); message.HoldsCopies(topic) && !isDiscarded {
+	if message.HoldsCopies(topic) {
 		return 0
 	}
 	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
