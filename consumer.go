@@ -129,8 +129,7 @@ func (c *Consumer) Status() ConsumerStatus { return consumerStatus(c.impl.Status
 //
 // If no broker of the topic serves, it retries until ctx ends. The error then matches
 // ctx's, and the subscription continues in the background until Unsubscribe. Other
-// errors: ErrIllegalName, ErrInvalidConfig for a bad filter, ErrDiskFull if a broker has no
-// room for another subscription, ErrClosed.
+// errors: ErrIllegalName, ErrInvalidConfig for a bad filter, ErrClosed.
 //
 // An [SQL] filter is first checked with the topic's brokers. If one refuses it
 // (ErrNotSupported) or ctx ends during the check, the subscription is unchanged.

@@ -79,7 +79,7 @@ func (j *janitor) watching() bool {
 // rest to a later call. ticked means that periodic work is due.
 func (j *janitor) runJobs(ticked, checkpointDue bool) {
 	staysNear := ticked && j.guard.near.Load() // no append may follow the change of the owner's files
-	j.guard.keepReserve(checkpointDue || staysNear || j.guard.ledger.hasUnseenMetadata())
+	j.guard.keepReserve(checkpointDue || staysNear)
 	j.appender.prepareFile()
 	j.rollDerived()
 	j.dispatcher.writeIndex()

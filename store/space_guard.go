@@ -63,7 +63,7 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	}
 	hasDeleted := g.log.First() != probe.first
 	hasCheckpointed := g.signals.checkpoints.Load() != probe.checkpoints // the disk held two checkpoints for a moment
-	hasChangedFiles := hasDeleted || probe.isDeleting || hasCheckpointed || hasWrittenConfig || d.metadataGrows || g.indexedSince(probe) > 0
+	hasChangedFiles := hasDeleted || probe.isDeleting || hasCheckpointed || hasWrittenConfig || d.reserveGrows || g.indexedSince(probe) > 0
 	isSettled := !hasChangedFiles && g.nextPosition()-1 <= probe.dispatched
 	if s != nil {
 		d = g.ledger.demands(s.fanOut)

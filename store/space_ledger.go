@@ -29,8 +29,14 @@ type ledger struct {
 		lentAt int64
 		// keyDensity is the largest of any cost.
 		keyDensity float64
-		metadata   metadataGrowth
+		reserve    reserveGrowth
 	}
+}
+
+// reserveGrowth is the admitted growth of the reserve that no measurement has seen, in bytes.
+type reserveGrowth struct {
+	unseen   int64
+	measured int64 // the part of unseen that precedes the running measurement
 }
 
 // spaceState is a measurement of all limits. It is immutable.
@@ -178,14 +184,14 @@ func (l *ledger) unseenLocked() (sum admitted) {
 func (l *ledger) mayGainRoom() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	overestimates := l.unseenLocked().end > 0 || l.mu.metadata.unseen > 0 || l.stateLocked().uncountedDebt > 0
+	overestimates := l.unseenLocked().end > 0 || l.mu.reserve.unseen > 0 || l.stateLocked().uncountedDebt > 0
 	return overestimates || l.mu.refusal.isRecent()
 }
 
 func (l *ledger) checkLocked(k cost, p Purpose, serves int64) error {
 	state, unseen := l.mu.state, l.unseenLocked()
 	for i, lim := range state.limits {
-		free := lim.free - unseen.bytes - l.mu.metadata.unseen
+		free := lim.free - unseen.bytes - l.mu.reserve.unseen
 		var floor int64
 		switch {
 		case p == ForMessage:
@@ -312,7 +318,7 @@ func (l *ledger) beginMeasurement(next int64) {
 	for i := range l.mu.unseen { // a repair or a truncation has released the later positions
 		l.mu.unseen[i].end = min(l.mu.unseen[i].end, next-1)
 	}
-	l.mu.metadata.measured = l.mu.metadata.unseen
+	l.mu.reserve.measured = l.mu.reserve.unseen
 	if len(l.mu.unseen) < maxUnseen {
 		l.mu.unseen = append(l.mu.unseen, admitted{})
 	}
@@ -324,7 +330,7 @@ func (l *ledger) publish(state *spaceState, written, dispatched int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.state = state
-	l.mu.metadata = metadataGrowth{unseen: l.mu.metadata.unseen - l.mu.metadata.measured}
+	l.mu.reserve = reserveGrowth{unseen: l.mu.reserve.unseen - l.mu.reserve.measured}
 	l.mu.unseen = slices.DeleteFunc(l.mu.unseen, func(a admitted) bool { return a.end <= dispatched })
 	for i, a := range l.mu.unseen {
 		if a.end <= written {
@@ -396,7 +402,7 @@ type demands struct {
 	refused           int64 // refusal.extra, or 0
 	stalled           int64 // see stall.position
 	lendsShare        bool  // the deletion of the first file will return the cleaner's share; see lentAt
-	metadataGrows     bool  // so a measurement may see a file together with its replacement
+	reserveGrows      bool  // so a measurement may count that growth twice
 }
 
 func (l *ledger) demands(fanOut int64) demands {
@@ -406,11 +412,26 @@ func (l *ledger) demands(fanOut int64) demands {
 	d := demands{borrowed: l.mu.step.borrowed, stepEnd: l.mu.step.end, fanOut: l.mu.fanOut, keyDensity: l.mu.keyDensity}
 	d.stalled = l.mu.stall.position(l.log.First())
 	d.lendsShare = l.mu.lentAt == l.log.First()
-	d.metadataGrows = l.mu.metadata.unseen > 0
+	d.reserveGrows = l.mu.reserve.unseen > 0
 	if l.mu.refusal.isRecent() {
 		d.refused = l.mu.refusal.extra
 	}
 	return d
+}
+
+// takeRoom admits as much growth of the reserve as sends could take. Before the first measurement that is none.
+func (l *ledger) takeRoom(wanted int64) (taken int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.state == nil {
+		return 0
+	}
+	taken = wanted
+	if room := l.roomLocked(); room >= 0 {
+		taken = min(wanted, max(room-l.unseenLocked().later, 0))
+	}
+	l.mu.reserve.unseen += taken
+	return taken
 }
 
 // room returns Usage.RoomBytes.
@@ -426,7 +447,7 @@ func (l *ledger) roomLocked() int64 {
 	}
 	room, unseen := int64(math.MaxInt64), l.unseenLocked()
 	for _, lim := range l.mu.state.limits {
-		room = min(room, lim.free+l.mu.step.borrowed-unseen.bytes-l.mu.metadata.unseen-lim.needed(l.mu.state.load))
+		room = min(room, lim.free+l.mu.step.borrowed-unseen.bytes-l.mu.reserve.unseen-lim.needed(l.mu.state.load))
 	}
 	return max(room, 0)
 }

@@ -16,7 +16,6 @@ type readerLoad struct {
 	most     int64            // readers that a new light queue may get
 	byParent map[string]int64 // the bytes for one reader of all its lite topics
 	spare    int64            // the part of load.consumed for one further reader of each parent
-	pending  int64            // the sum of Rule.PendingBytes, which is debt
 }
 
 // AdmitReaders checks that n further readers have room for an offset in each lite topic of a parent.
@@ -73,10 +72,9 @@ func (c *counting) addReaders(rules map[QueueID]Rule) {
 		if isLight(consumequeue.Key(id)) {
 			c.owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
 		}
-		c.readers.pending += rule.PendingBytes
+		c.owed += rule.PendingBytes
 		c.readers.most = max(c.readers.most, int64(rule.NewReaders+rule.UnadmittedReaders))
 	}
-	c.owed += c.readers.pending
 	c.readers.byParent = make(map[string]int64)
 	for name, isStored := range c.liteTopics() {
 		parent := lite.Topic(name).Owner()

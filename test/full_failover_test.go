@@ -6,17 +6,18 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/pocketmq/pocketmq"
 )
 
 func TestTheNextMasterOfFullDisksKeepsWhatWasAdmittedAndDrains(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx := t.Context()
-		r := newSettingsRig(t, withFailover)
+		r := newSettingsRigOf(newDeficitRig(t, withFailover), 3<<20)
 		r.fill()
-		admitted := r.useUpRoom()
-		require.Positive(t, admitted)
+		const admitted = 10
+		for i := range admitted {
+			require.NoError(t, r.c.Admin().CreateSubscription(ctx, fmt.Sprint("created", i), "other"))
+			time.Sleep(time.Second)
+		}
 
 		require.NoError(t, r.c.Kill("broker-a", r.c.Master("broker-a").ID()))
 		time.Sleep(time.Minute)
@@ -25,7 +26,6 @@ func TestTheNextMasterOfFullDisksKeepsWhatWasAdmittedAndDrains(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, subscriptions, 1)
 		}
-		require.ErrorIs(t, r.visit("stopped", append(lightQueues("q", 2000), "T")...), pocketmq.ErrDiskFull)
 		r.requireDrained()
 		require.NoError(t, r.send())
 		require.NoError(t, r.c.Admin().CreateSubscription(ctx, "later", "other"))

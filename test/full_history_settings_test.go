@@ -12,10 +12,10 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
-// maxSettings bounds the calls of growSettings.
+// maxSettings is the number of additions that a full disk of the smallest size must survive.
 const maxSettings = 500
 
-// growSettings adds groups and subscriptions to a full disk until one is refused. It deletes them all at once after an outage.
+// growSettings adds groups and subscriptions to a full disk. It deletes them all at once after an outage.
 func (h *fullHistory) growSettings() {
 	if lacksDisk := h.taken.Load() > 0; lacksDisk { // they could not be saved
 		return
@@ -34,10 +34,7 @@ func (h *fullHistory) growSettings() {
 	for i := range maxSettings {
 		group := fmt.Sprint("added", i/perGroup)
 		groups[group] = true
-		if err := additions[call](group, lightQueues(fmt.Sprint("added", i), 10)); err != nil {
-			require.ErrorIs(h.t, err, pocketmq.ErrDiskFull)
-			break
-		}
+		require.NoError(h.t, additions[call](group, lightQueues(fmt.Sprint("added", i), 10)))
 	}
 	failure := pick(h.rng, h.mix.Failures)
 	h.rec.Op("%s has added to %d groups, and all handlers return %s", call, len(groups), failure)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,15 +15,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
 // settingsRig is a small disk with a backlog for the group "stopped".
 type settingsRig struct{ *deficitRig }
 
-func newSettingsRig(t *testing.T, changes ...func(*pocketmq.ClusterConfig)) settingsRig {
-	r := settingsRig{newDeficitRig(t, changes...)}
-	r.size.Store(3 << 20)
+func newSettingsRig(t *testing.T) settingsRig { return newSettingsRigOf(newDeficitRig(t), 3<<20) }
+
+func newSettingsRigOf(disk *deficitRig, size int64) settingsRig {
+	r, t := settingsRig{disk}, disk.t
+	r.size.Store(size)
 	require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "stopped", "T"))
 	require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "other"}))
 	time.Sleep(time.Minute)
@@ -44,15 +47,6 @@ func (r settingsRig) start(group, topic string) error {
 		Group: group, Subscriptions: all(topic), Pop: true,
 		Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 	}))
-}
-
-// useUpRoom creates groups until one is refused, and returns their number.
-func (r settingsRig) useUpRoom() (created int) {
-	for r.c.Admin().CreateSubscription(r.t.Context(), fmt.Sprint("created", created), "other") == nil {
-		created++
-		time.Sleep(time.Second)
-	}
-	return created
 }
 
 func (r settingsRig) free() int64 {
@@ -89,8 +83,17 @@ func (r settingsRig) requireDrained() {
 	assert.NotContains(r.t, r.log.String(), uncleanableWarning)
 }
 
-func TestNewSettingsLeaveTheRoomForDelivery(t *testing.T) {
-	eachInBubble(t, map[string]func(r settingsRig, name string) error{
+// newSmallestDiskRig has the supported minimum for a disk, with the defaults that a real one gets.
+func newSmallestDiskRig(t *testing.T) settingsRig {
+	disk := newDeficitRig(t, func(cfg *pocketmq.ClusterConfig) {
+		cfg.Groups[0].Config.MinFreeBytes = smallestDisk / 6
+		cfg.Groups[0].Config.CommitLogFileSize = smallestDisk / 64
+	})
+	return newSettingsRigOf(disk, smallestDisk)
+}
+
+func TestHundredsOfNewSettingsDoNotStopAFullDisk(t *testing.T) {
+	additions := map[string]func(r settingsRig, name string) error{
 		"groups": func(r settingsRig, name string) error {
 			return r.c.Admin().CreateGroup(r.t.Context(), pocketmq.GroupConfig{Name: name})
 		},
@@ -122,17 +125,17 @@ func TestNewSettingsLeaveTheRoomForDelivery(t *testing.T) {
 		"commits": func(r settingsRig, name string) error {
 			return r.c.Admin().SetOffset(r.t.Context(), "idle", queue("%LMQ%"+name, "broker-a", 0), 0)
 		},
-	}, func(t *testing.T, create func(settingsRig, string) error) {
-		r := newSettingsRig(t)
+	}
+	if !testenv.Long() {
+		maps.DeleteFunc(additions, func(name string, _ func(settingsRig, string) error) bool { return name != "declared groups" })
+	}
+	eachInBubble(t, additions, func(t *testing.T, add func(settingsRig, string) error) {
+		r := newSmallestDiskRig(t)
 		require.NoError(t, r.visit("idle", "other"))
 		r.fill()
-		var err error
-		created := 0
-		for ; err == nil && r.free() > 0; created++ {
-			err = create(r, fmt.Sprintf("%0100d", created))
+		for i := range maxSettings {
+			require.NoError(t, add(r, fmt.Sprintf("%040d", i)))
 		}
-		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
-		assert.Greater(t, created, 10)
 		r.requireDrained()
 	})
 }
@@ -177,147 +180,6 @@ func TestSendsLeaveTheRoomForOffsetsInEmptyQueues(t *testing.T) {
 		for _, group := range groups {
 			require.NoError(t, r.visit(group, topics...))
 		}
-		r.requireDrained()
-	})
-}
-
-func TestAFullBrokerRefusesQueuesWhoseOffsetsDoNotFit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newSettingsRig(t)
-		r.declareGroups(60, "other")
-		r.fill()
-		grow := func(queues int) error {
-			return r.c.Admin().UpdateTopic(t.Context(), "other", pocketmq.TopicUpdate{ReadQueues: &queues})
-		}
-		require.ErrorIs(t, grow(1024), pocketmq.ErrDiskFull)
-		require.NoError(t, grow(16))
-		r.requireDrained()
-		time.Sleep(time.Minute)
-		r.size.Add(2 << 20)
-		time.Sleep(time.Minute)
-		require.NoError(t, grow(1024))
-	})
-}
-
-// A measurement that overlaps sends sees their bytes, and the ledger counts them too until the next one.
-func TestABurstDuringAMeasurementRefusesNoSettings(t *testing.T) {
-	eachInBubble(t, map[string]func(r settingsRig) error{
-		"consumer": func(r settingsRig) error { return r.start("new", "other") },
-		"queues": func(r settingsRig) error {
-			return r.c.Admin().UpdateTopic(r.t.Context(), "other", pocketmq.TopicUpdate{ReadQueues: new(16)})
-		},
-		"send to a new topic": func(r settingsRig) error {
-			return second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "new", Body: []byte("x")}))
-		},
-	}, func(t *testing.T, create func(settingsRig) error) {
-		const measurement = 100 * time.Millisecond
-		r := newSettingsRig(t, func(cfg *pocketmq.ClusterConfig) {
-			broker := &cfg.Groups[0].Config
-			freeBytes := broker.FreeBytes
-			broker.FreeBytes = func(dir string) (int64, error) {
-				time.Sleep(measurement)
-				return freeBytes(dir)
-			}
-		})
-		r.declareGroups(60, "other")
-		time.Sleep(time.Minute + measurement*3/2)
-		for r.free() > 2<<20 {
-			require.NoError(t, r.send())
-		}
-		time.Sleep(measurement * 3 / 2)
-		require.NoError(t, create(r))
-	})
-}
-
-func TestARefusedSubscriptionKeepsNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newSettingsRig(t)
-		r.fill()
-		require.ErrorIs(t, r.visit("stopped", append(lightQueues("q", 2000), "T")...), pocketmq.ErrDiskFull)
-		time.Sleep(time.Minute)
-		subscriptions, err := r.c.Admin().Subscriptions(t.Context(), "stopped")
-		require.NoError(t, err)
-		assert.Len(t, subscriptions, 1)
-		r.requireDrained()
-	})
-}
-
-func TestAFullBrokerStartsWithAFewMoreGroupsButNotWithHundreds(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newSettingsRig(t)
-		r.fill()
-		r.useUpRoom()
-		require.NoError(t, r.c.Close())
-		declare := func(n int) pocketmq.ClusterConfig {
-			cfg := r.cfg
-			cfg.Subscriptions = make(map[string][]string)
-			for i := range n {
-				cfg.Subscriptions[fmt.Sprint("configured", i)] = []string{"other"}
-			}
-			return cfg
-		}
-		c, err := startCluster(t.Context(), t, declare(1000))
-		if err == nil {
-			require.NoError(t, c.Close())
-		}
-		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
-		assert.ErrorContains(t, err, "configured0 and 999 more")
-		assert.ErrorContains(t, err, "start without the additions")
-
-		r.c = run(t, declare(3))
-		require.NoError(t, second(r.c.Admin().Subscriptions(t.Context(), "configured2")))
-		refused, _ := r.c.Admin().Subscriptions(t.Context(), "configured3")
-		assert.Empty(t, refused)
-		receiving(t, r.c, "T")
-		r.requireDrained()
-	})
-}
-
-func TestAFullBrokerAppliesTheChangesThatItHasMissed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newSettingsRig(t)
-		r.fill()
-		r.useUpRoom()
-		require.NoError(t, r.c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-b"}))
-		require.NoError(t, r.c.Kill("broker-a", 0))
-		for i := range 20 {
-			require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: fmt.Sprint("missed", i)}))
-			require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), fmt.Sprint("missed", i), "other"))
-		}
-		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
-		r.requireDrained()
-		require.NoError(t, second(r.p.SendTo(t.Context(), queue("missed19", "broker-a", 0), text("missed19", "sent"))))
-	})
-}
-
-func TestARunningConsumerDrainsAFullBrokerThatRefusesItsNewTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newSettingsRig(t)
-		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "wide", ReadQueues: 256}))
-		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "stopped", Subscriptions: all("other"), Handler: new(inbox).handler("c")})
-		r.fill()
-		r.useUpRoom()
-		require.ErrorIs(t, co.Subscribe(t.Context(), "wide", pocketmq.Filter{}), pocketmq.ErrDiskFull)
-		require.NoError(t, co.Subscribe(t.Context(), "T", pocketmq.Filter{}))
-		time.Sleep(time.Minute)
-		assert.Empty(t, r.c.Master("broker-a").Status().Kept)
-		require.NoError(t, co.Subscribe(t.Context(), "wide", pocketmq.Filter{}))
-	})
-}
-
-func TestARefusedTopicOfOneMemberDoesNotRefuseAnother(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newSettingsRig(t)
-		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "wide", ReadQueues: 256}))
-		r.fill()
-		r.useUpRoom()
-		join := func(topic string) error {
-			member := protocol.ConsumerData{Group: "stopped", Subscriptions: []protocol.Subscription{protocol.SubscriptionOf(topic, "*", nil, nil, 1)}}
-			beat := &protocol.HeartbeatRequest{ClientID: topic, Consumers: []protocol.ConsumerData{member}}
-			return second(dial(t, r.c, "broker-a").Heartbeat(t.Context(), beat))
-		}
-		require.ErrorIs(t, join("wide"), pocketmq.ErrDiskFull)
-		require.NoError(t, join("T"))
 		r.requireDrained()
 	})
 }
@@ -395,11 +257,8 @@ func TestABrokerWarnsIfItKeepsMessagesWithoutCheckingItsSpace(t *testing.T) {
 func TestJournalsLeaveTheRoomForDelivery(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newSettingsRig(t)
-		require.NoError(t, r.send())
 		require.NoError(t, r.visit("changing", lightQueues("changing", 200)...))
-		for added := 0; r.visit(fmt.Sprint("added", added), lightQueues(fmt.Sprint("added", added), 60)...) == nil; added++ {
-			time.Sleep(30 * time.Second) // a full broker rewrites its files, which gives room for more groups
-		}
+		r.fill()
 		for i := range 40 {
 			require.NoError(t, r.c.Admin().UpdateGroup(t.Context(), "changing", pocketmq.GroupUpdate{Broadcast: new(i%2 == 1)}))
 			require.Greater(t, r.free(), int64(512<<10), "after change %d", i)

@@ -196,7 +196,6 @@ func (b *Broker) wireFeatures() {
 	b.wireSending(log, deleted)
 	b.wireConsuming(log, deleted, scanner)
 	b.wireAdministration(deleted, scanner)
-	b.meta.RemeasureRefusals(b.mux)
 	b.wireCatchUp()
 	b.stats.Requests = b.mux.Measure()
 	b.wireStorageHooks()
@@ -281,12 +280,8 @@ func (b *Broker) wireAdministration(deleted pop.Deleted, scanner *scan.Scanner) 
 func (b *Broker) wireCatchUp() {
 	cfg := &b.cfg
 	own := &conn{broker: b, session: node.NewSession(b.lastSession.Add(1), protocol.Session{Node: b.name}, cfg.Access.Own())}
-	serveMissed := func(ctx context.Context, q protocol.Request) (any, error) {
-		defer b.meta.SuspendAdmission()()
-		return own.handleOwn(ctx, q)
-	}
 	b.catchUp.Attach(b.mux, catchup.Broker{
-		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: serveMissed,
+		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
 		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog,
 		AwaitsTables: func(needs node.Traits) error { return b.replica.AwaitsTables(metadata.NeededBy(needs)) },
 		Heard:        func(group string) bool { return b.knowsSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),

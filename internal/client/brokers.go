@@ -114,7 +114,7 @@ func (c *Client) dialBroker(ctx context.Context, addr string) (_ *session, err e
 	case IsServerError(err):
 		// The broker is up. Later calls on the session will get the same error.
 		c.cfg.Logger.Warn("first heartbeat of a session refused", "broker", addr, "err", err)
-		if RefusesHeartbeat(err) {
+		if errors.Is(err, protocol.ErrAccessDenied) {
 			conn.denial = err
 		}
 	default:

@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/rocketmq/remark"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -188,16 +186,6 @@ func (c *Client) errClosed() error {
 func IsServerError(err error) bool {
 	var e *protocol.Error
 	return errors.As(err, &e)
-}
-
-// LacksRoom reports whether a broker's disk has no room for a new group, subscription or topic.
-func LacksRoom(err error) bool {
-	return errors.Is(err, protocol.ErrDiskFull) && strings.Contains(protocol.AsError(err).Remark, remark.NoRoomForNew)
-}
-
-// RefusesHeartbeat reports whether a broker will refuse the same heartbeat again.
-func RefusesHeartbeat(err error) bool {
-	return errors.Is(err, protocol.ErrAccessDenied) || LacksRoom(err)
 }
 
 // ErrorCode returns the response code in err, or 0 if no server responded.

@@ -13,7 +13,7 @@ import (
 type session struct {
 	protocol.Conn
 	owner   owner       // as expected by the dial
-	denial  error       // of the first heartbeat, if RefusesHeartbeat; else nil
+	denial  error       // of the first heartbeat, by access control; else nil
 	retired atomic.Bool // the address has another owner now
 	left    atomic.Bool // unregistered at a broker that serves abandoned requests
 

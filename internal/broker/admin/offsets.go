@@ -94,9 +94,7 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 			delete(targets, id)
 		}
 	}
-	if err := h.Progress.Use(q.Group, lite.Topic(q.Topic).Owner()); err != nil {
-		return nil, err
-	}
+	h.Progress.Use(q.Group, lite.Topic(q.Topic).Owner())
 	// The lite topics first, because retention compares them with the parent again after a move there.
 	var err error
 	switch {
@@ -189,9 +187,7 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 	if _, err := h.Meta.UseGroup(q.To); err != nil {
 		return nil, err
 	}
-	if err := h.Progress.CloneSubscriptions(q.From, q.To, q.Topic); err != nil {
-		return nil, err
-	}
+	h.Progress.CloneSubscriptions(q.From, q.To, q.Topic)
 	moves := h.Meta.Offsets.Group(q.From)
 	maps.DeleteFunc(moves, func(k offsets.Key, _ int64) bool {
 		return q.Topic != "" && lite.Topic(k.Topic).Owner() != q.Topic || q.From == q.To || k.Topic == message.RetryTopic(q.From)

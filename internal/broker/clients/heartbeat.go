@@ -64,26 +64,12 @@ func (h *Handlers) heartbeat(_ context.Context, session *node.Session, q *protoc
 			names = append(names, c.Group)
 		}
 	}
-	refusal := h.Progress.MembersChanged(names...)
+	h.Progress.MembersChanged(names...)
 	h.membersChanged(changes)
 	if len(q.Producers) > 0 {
 		h.ProducerJoined()
 	}
-	if refusal != nil && len(q.Consumers) == 1 {
-		if err := h.useOwnTopics(q.Consumers[0]); err != nil {
-			return nil, err // the member stays, and reads its other topics
-		}
-	}
 	return &protocol.HeartbeatResponse{SubscriptionsWanted: wanted || q.Fingerprint == 0}, nil
-}
-
-// useOwnTopics begins the subscriptions of one member, so that the refused topic of another does not refuse it too.
-func (h *Handlers) useOwnTopics(c protocol.ConsumerData) error {
-	var topics []string
-	for _, sub := range c.Subscriptions {
-		topics = append(topics, sub.Topic)
-	}
-	return h.Progress.Use(c.Group, topics...)
 }
 
 // createGroups creates missing consumer groups and their %RETRY% topics. A broadcasting group
@@ -133,11 +119,7 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 		consumers = consumers[:maxHeartbeatGroups]
 	}
 	for _, c := range consumers {
-		err := cmp.Or(h.Meta.ValidateGroup(c.Group), h.Meta.AdmitGroup(c.Group))
-		if err == nil && len(consumers) > 1 { // a single group gets the error as the response
-			_, err = h.Meta.UseGroup(c.Group)
-		}
-		if err != nil {
+		if err := cmp.Or(h.Meta.ValidateGroup(c.Group), h.Meta.AdmitGroup(c.Group)); err != nil {
 			skip("consumer group", c.Group, err)
 			continue
 		}

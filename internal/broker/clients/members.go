@@ -70,7 +70,7 @@ func (h *Handlers) getConsumerConnection(
 func (h *Handlers) membersChanged(changes []groups.Change) {
 	for _, c := range changes {
 		if len(c.Left) > 0 {
-			_ = h.Progress.MembersChanged(c.Group) // the remaining members get it with their heartbeats
+			h.Progress.MembersChanged(c.Group)
 		}
 		h.env.Watch.Changed(c.Group)
 		for _, id := range c.Joined {

@@ -103,9 +103,7 @@ func (h *Handlers) updateConsumerOffset(
 	q = h.limitSeek(q, previous)
 	at := metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}
 	if !hasOffset {
-		if err := h.Progress.Read(ctx, q.Group, q.Topic); err != nil {
-			return nil, err
-		}
+		h.Progress.Read(ctx, q.Group, q.Topic)
 	}
 	if err := h.BeforeCommit(ctx, q, previous); err != nil {
 		return nil, err

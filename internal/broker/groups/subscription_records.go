@@ -28,19 +28,6 @@ func (rs Records) Of(topic string) protocol.SubscriptionRecord {
 	return protocol.SubscriptionRecord{Topic: topic}
 }
 
-// Without returns the records of the topics that others lack.
-func (rs Records) Without(others Records) (rest Records) {
-	for _, r := range rs {
-		for len(others) > 0 && others[0].Topic < r.Topic {
-			others = others[1:]
-		}
-		if len(others) == 0 || others[0].Topic != r.Topic {
-			rest = append(rest, r)
-		}
-	}
-	return rest
-}
-
 // Merge returns the records with others merged in by MergeRecord. It copies only for a change.
 func (rs Records) Merge(others ...protocol.SubscriptionRecord) Records {
 	shared := true
@@ -161,7 +148,7 @@ func (s *Settings) Declare(now time.Time, topics map[string][]string) error {
 }
 
 // MergeRecords merges records into those of an existing group, without waiting for a save.
-func (s *Settings) MergeRecords(now time.Time, name string, others ...protocol.SubscriptionRecord) (changed bool, _ error) {
+func (s *Settings) MergeRecords(now time.Time, name string, others ...protocol.SubscriptionRecord) (changed bool) {
 	topics := make([]string, len(others))
 	for i, r := range others {
 		topics[i] = r.Topic

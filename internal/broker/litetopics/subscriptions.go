@@ -61,9 +61,7 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 	if err := cmp.Or(s.plan(&c, q), ctx.Err()); err != nil { // a late request must not undo newer ones
 		return nil, err
 	}
-	if err := s.Use(q.Group, q.Topic); err != nil {
-		return nil, err
-	}
+	s.Use(q.Group, q.Topic)
 	leavesParent := unknown != nil && s.Meta.HasOffsets(q.Group, q.Topic)
 	if leavesParent && q.Wildcard {
 		if err := s.carryAgain(ctx, q.Group, q.Topic); err != nil {

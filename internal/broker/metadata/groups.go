@@ -65,7 +65,7 @@ func (m *Metadata) AdmitGroup(name string) error {
 		message.MaxGroupLength, name, m.env.Name)
 }
 
-// UseGroup returns the settings of a consumer group, creating it on first use if AdmitGroup and the disk allow.
+// UseGroup returns the settings of a consumer group, creating it on first use if AdmitGroup allows.
 func (m *Metadata) UseGroup(name string) (protocol.GroupConfig, error) {
 	if err := m.AdmitGroup(name); err != nil {
 		return protocol.GroupConfig{}, err

@@ -114,7 +114,6 @@ type Metadata struct {
 	unrouted atomic.Int64       // auto-created topics that may not be routable yet
 
 	role         atomic.Int32   // roleUnassigned, roleSlave or roleMaster
-	unadmitted   atomic.Int32   // see SuspendAdmission
 	lowered      atomic.Bool    // see SaveLowered
 	onlyInMemory atomic.Bool    // changes of groups may be neither logged nor saved
 	topicsAt     node.HighWater // a slave's topics reflect the master's log up to this position; 0 before its first copy
@@ -140,8 +139,6 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, deleting: slowlock.New(), logging: slowlock.New()}
 	m.Machine.meta = m
 	m.Mark = cfg.Mark
-	t.Topics.SetAdmission(m.admitTopics)
-	t.Groups.SetAdmission(m.admitGroups)
 	m.endDurableRun()
 	m.lostTailFile, m.savingLostTail = cfg.options(env, filepath.Join(cfg.Dir, "lostTail.json")).Open(), slowlock.New()
 	if err := m.loadLostTail(); err != nil {

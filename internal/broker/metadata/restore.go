@@ -62,7 +62,6 @@ func (m *Metadata) Files() (saved, damaged TableSet, _ Revisions) {
 
 // Adopt replaces all tables with those of the slave whose log this master has waited for.
 func (m *Metadata) Adopt(ctx context.Context, s snapshot.Snapshot) error {
-	defer m.SuspendAdmission()()
 	m.Follow()
 	err := m.Install(ctx, s)
 	m.Lead(m.storage.Store().LastEpoch())
@@ -73,7 +72,6 @@ func (m *Metadata) Adopt(ctx context.Context, s snapshot.Snapshot) error {
 // the master has stay, and so do the changes in its log that the slave lacks. slave describes it before the copy was taken.
 // loaded is what Files returned after the loss.
 func (m *Metadata) Restore(lost TableSet, loaded Revisions, s snapshot.Snapshot, slave *protocol.ReadReplicaResponse) error {
-	defer m.SuspendAdmission()()
 	if lost&TableSet(slave.LostTables) != 0 {
 		s.Position = 0 // their age is unknown
 	}

@@ -103,7 +103,6 @@ func (m *Metadata) RestoreTopics(queues iter.Seq2[string, int]) error {
 // InferTopicsAfter gives a topic to each queue with messages after a position. A topic
 // table of that position removed any other queue on purpose.
 func (m *Metadata) InferTopicsAfter(position int64) error {
-	defer m.SuspendAdmission()()
 	st := m.storage.Store()
 	return m.RestoreTopics(func(yield func(string, int) bool) {
 		for q, bounds := range st.Queues() {

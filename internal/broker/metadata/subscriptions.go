@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -44,13 +43,12 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	if groups.Keeps(m.Records(group).Of(topic)) || !groups.Recordable(group, topic) {
 		return nil
 	}
-	defer m.SuspendAdmission()()
 	if _, err := m.UseGroup(group); err != nil {
 		return err
 	}
 	record := groups.NextRecord(m.Records(group).Of(topic), protocol.SubscriptionActive, time.Now())
-	_, err := m.Groups.MergeRecords(time.Now(), group, record)
-	return errors.Join(err, m.Groups.Persist())
+	m.Groups.MergeRecords(time.Now(), group, record)
+	return m.Groups.Persist()
 }
 
 // declareSubscriptions applies the matching ones of Config.Subscriptions. It creates their groups.

@@ -60,7 +60,6 @@ func (m *Metadata) Reconfigure(topic, group string) error {
 	if !m.configApplied.Load() {
 		return nil
 	}
-	defer m.SuspendAdmission()()
 	return m.applyConfig(func(t, g string) bool { return g == group && (t == topic || topic == "") })
 }
 

@@ -33,7 +33,7 @@ type Config struct {
 	Outcome     func(group string, position int64, rec message.Record, write func(store.Purpose, message.Record) error) error
 	RecordStart func(group, topic string) // see progress.Tracker
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
-	Use         func(ctx context.Context, group, topic string) error
+	Use         func(ctx context.Context, group, topic string)
 	StartOffset func(group, topic string, queue int, fromLast bool) (offset int64, ok bool)
 	IsMember    func(group string, session uint64) bool
 	// AwaitResume blocks while the broker is paused.

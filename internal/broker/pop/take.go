@@ -23,8 +23,9 @@ func (s *Service) start(ctx context.Context, r *request) error {
 		_, ok := meta.Offsets.Query(r.Group, r.Topic, id)
 		return ok
 	}
-	if err := s.Use(ctx, r.Group, r.Topic); err != nil || r.isLite() {
-		return err
+	s.Use(ctx, r.Group, r.Topic)
+	if r.isLite() {
+		return nil
 	}
 	if known(max(r.Queue, 0)) {
 		return s.lowerOffsets(r)

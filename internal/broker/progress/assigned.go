@@ -59,7 +59,7 @@ func (a *assignments) subscribed(group string, topics []string) {
 // Such a consumer has assigned queues, and only its commits show what it reads.
 func (t *Tracker) Committed(ctx context.Context, group, topic string, session uint64) {
 	topic = lite.Topic(topic).Owner()
-	_ = t.useSoon(ctx, group, topic) // Read has admitted it
+	t.useSoon(ctx, group, topic)
 	if message.IsRetryTopic(topic) || t.Members.Subscribes(group, session) {
 		return
 	}

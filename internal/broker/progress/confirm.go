@@ -124,7 +124,7 @@ func (t *Tracker) AwaitConfirmed(ctx context.Context, group, topic string) {
 	} else if t.Replica.Role().Master {
 		ctx, cancel := withinCommit(ctx, handoverPatience)
 		defer cancel()
-		_ = t.useSoon(ctx, key.group, key.topic) // it may have been a slave at the commit
+		t.useSoon(ctx, key.group, key.topic) // it may have been a slave at the commit
 		t.confirm(ctx, key)
 	}
 }

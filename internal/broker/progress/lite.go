@@ -25,7 +25,7 @@ func (t *Tracker) RecordUnbinding(group, next string) {
 	isSubscribed := r.State != "" && r.State != protocol.SubscriptionDeleted
 	if parent != next && isSubscribed {
 		r.WasBound = true
-		_, _ = t.put(group, r) // only a new subscription is refused
+		t.put(group, r)
 	}
 }
 

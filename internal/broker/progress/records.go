@@ -163,12 +163,12 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 }
 
 // Read begins or renews the subscription of a pull or pop. A broadcasting group keeps nothing, even before its
-// first heartbeat here. The error is that of Use.
-func (t *Tracker) Read(ctx context.Context, group, topic string) error {
+// first heartbeat here.
+func (t *Tracker) Read(ctx context.Context, group, topic string) {
 	if c, _ := t.Meta.Groups.Get(group); c.Subscribed.Broadcasting || t.Members.Broadcasts(group) {
-		return nil
+		return
 	}
-	return t.useSoon(ctx, group, topic)
+	t.useSoon(ctx, group, topic)
 }
 
 // RecordStart follows a pull, pop or notification at a durable master. A group that sends one without an offset
@@ -183,34 +183,30 @@ func (t *Tracker) RecordStart(group, topic string) {
 		return
 	}
 	r.FromStart = true
-	_, _ = t.put(group, r) // only a new subscription is refused
+	t.put(group, r)
 }
 
-// Pull is Read and RecordStart.
-func (t *Tracker) Pull(ctx context.Context, group, topic string) error {
-	err := t.Read(ctx, group, topic)
+// Pull keeps the backlog of a group that pulls: it begins or renews the subscription, and records where the group starts.
+func (t *Tracker) Pull(ctx context.Context, group, topic string) {
+	t.Read(ctx, group, topic)
 	t.RecordStart(group, topic)
-	if err == nil {
-		t.startInParent(ctx, group, topic)
-	}
-	return err
+	t.startInParent(ctx, group, topic)
 }
 
-// Peek is Read for a pull with Peek. It begins no subscription.
+// Peek renews a subscription that is in force. It begins none, so that looking at a queue keeps no messages.
 func (t *Tracker) Peek(ctx context.Context, group, topic string) {
 	if groups.Keeps(t.Records(group).Of(topic)) {
-		_ = t.Read(ctx, group, topic) // only a new subscription is refused
+		t.Read(ctx, group, topic)
 	}
 }
 
-// useSoon is Use with the save in the background. It waits for that only with KeepUnconsumed.
-func (t *Tracker) useSoon(ctx context.Context, group, topic string) error {
-	changed, err := t.renew(group, topic)
-	if changed {
+// useSoon begins or renews a subscription, and saves it in the background, so that a stalled disk stops no read.
+// With KeepUnconsumed it waits up to savePatience for that save.
+func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
+	if t.renew(group, topic) {
 		t.saveSoon(ctx, group)
 	}
 	t.warnIfMasterIsDown(group, topic)
-	return err
 }
 
 func (t *Tracker) saveSoon(ctx context.Context, group string) {
@@ -228,14 +224,11 @@ func (t *Tracker) saveSoon(ctx context.Context, group string) {
 }
 
 // Use begins or renews the subscriptions of an existing group. If they are up to date, it neither
-// locks nor allocates. It returns an error if the disk has no room for new ones. It only logs that of
-// the save: the records are in force, and a periodic save follows.
-func (t *Tracker) Use(group string, topics ...string) error {
-	changed, err := t.renew(group, topics...)
-	if changed {
+// locks nor allocates. It only logs a failed save: the records are in force, and a periodic save follows.
+func (t *Tracker) Use(group string, topics ...string) {
+	if t.renew(group, topics...) {
 		t.warnUnsaved(t.saveRecords(group))
 	}
-	return err
 }
 
 func (t *Tracker) warnUnsaved(err error) {
@@ -245,7 +238,7 @@ func (t *Tracker) warnUnsaved(err error) {
 }
 
 // renew puts subscriptions into force, and reports whether any has changed.
-func (t *Tracker) renew(group string, topics ...string) (changed bool, _ error) {
+func (t *Tracker) renew(group string, topics ...string) (changed bool) {
 	var changes groups.Records
 	saved := t.Records(group)
 	current := func(r protocol.SubscriptionRecord) bool { return groups.Keeps(r) && r.UnusedMillis == 0 }
@@ -278,11 +271,8 @@ func (t *Tracker) renew(group string, topics ...string) (changed bool, _ error) 
 }
 
 // put puts records of an existing group into force, and reports whether any has changed.
-func (t *Tracker) put(group string, records ...protocol.SubscriptionRecord) (changed bool, _ error) {
-	if len(records) == 0 {
-		return false, nil
-	}
-	return t.Meta.Groups.MergeRecords(time.Now(), group, records...)
+func (t *Tracker) put(group string, records ...protocol.SubscriptionRecord) (changed bool) {
+	return len(records) > 0 && t.Meta.Groups.MergeRecords(time.Now(), group, records...)
 }
 
 // successor is groups.NextRecord with a version that a deletion of the group does not cover.
@@ -292,10 +282,10 @@ func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state
 }
 
 // adopt puts records into force for a group that only other brokers may know. If this broker refuses
-// them, they still count from their source.
+// the group, they still count from their source.
 func (t *Tracker) adopt(group string, records ...protocol.SubscriptionRecord) {
 	if _, err := t.Meta.UseGroup(group); err == nil {
-		_, _ = t.put(group, records...)
+		t.put(group, records...)
 	}
 }
 

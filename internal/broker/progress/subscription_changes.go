@@ -45,8 +45,9 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 		return err
 	}
 	if q.State == protocol.SubscriptionActive && !q.FromStart {
-		if _, err := t.renew(q.Group, q.Topic); err != nil || q.Deferred {
-			return err
+		t.renew(q.Group, q.Topic)
+		if q.Deferred {
+			return nil
 		}
 		return t.saveRecords(q.Group) // also what a pull has begun
 	}
@@ -62,8 +63,8 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 		}
 	}
 	if q.Deferred {
-		_, err := t.put(q.Group, next)
-		return err
+		t.put(q.Group, next)
+		return nil
 	}
 	defer t.Meta.Groups.Touch(q.Group)
 	return t.Meta.Groups.EditRecords(time.Now(), []string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) })
@@ -102,7 +103,7 @@ func (t *Tracker) DeletingTopic(topic string) {
 
 // CloneSubscriptions gives a group the subscriptions of another, or only that to a topic. Queues
 // without an offset then start at the same message for both.
-func (t *Tracker) CloneSubscriptions(from, to, topic string) error {
+func (t *Tracker) CloneSubscriptions(from, to, topic string) {
 	var clones groups.Records
 	sources := t.Sources()
 	for _, r := range t.allRecords(scopeOf(from, topic, sources)) {
@@ -114,11 +115,8 @@ func (t *Tracker) CloneSubscriptions(from, to, topic string) error {
 		next.Since, next.FromStart = r.Since, r.FromStart
 		clones = append(clones, groups.MergeRecord(own, next))
 	}
-	if _, err := t.put(to, clones...); err != nil {
-		return err
-	}
+	t.put(to, clones...)
 	t.warnUnsaved(t.saveRecords(to))
-	return nil
 }
 
 // forgetRecords discards what other brokers still record about a deleted group, or what they did at deferredAt.

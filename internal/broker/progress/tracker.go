@@ -147,29 +147,22 @@ func (t *Tracker) Queue(s Scope, topic string, id int) protocol.ConsumeStats {
 }
 
 // MembersChanged saves the subscriptions of the groups' connected members, if they are new.
-// It returns the error of Use for a group whose subscriptions have not begun.
-func (t *Tracker) MembersChanged(names ...string) (refusal error) {
-	var admitted []string
+func (t *Tracker) MembersChanged(names ...string) {
 	for _, name := range names {
 		if !t.Members.Broadcasts(name) {
-			if err := t.Use(name, t.Members.MemberTopics(name)...); err != nil {
-				refusal = err
-				continue
-			}
+			t.Use(name, t.Members.MemberTopics(name)...)
 		}
-		admitted = append(admitted, name)
 	}
-	t.save(admitted, func(s Scope) ([]string, bool) {
+	t.save(names, func(s Scope) ([]string, bool) {
 		t.assignments.subscribed(s.Group, s.subscribed)
 		return s.Topics, s.Connected
 	})
-	return refusal
 }
 
 // OffsetsSet makes topics count for a group without subscribers, after an operator has set
 // its offsets.
 func (t *Tracker) OffsetsSet(group string, topics ...string) {
-	_ = t.Use(group, topics...) // one with offsets is not refused
+	t.Use(group, topics...)
 	if _, connected := t.Connected(group); !connected {
 		t.save([]string{group}, func(s Scope) ([]string, bool) {
 			return withoutRetry(group, slices.Concat(s.Topics, topics)), !s.Connected && (s.newest.Version > 0 || s.neverSubscribed) // else all commits count

@@ -35,7 +35,7 @@ type Config struct {
 	Chaos   chaos.Hooks
 
 	// Use begins or renews a subscription. Only a pull shows what another client has assigned.
-	Use func(ctx context.Context, group, topic string) error
+	Use func(ctx context.Context, group, topic string)
 	// Renew is Use for a subscription that is in force. It begins none.
 	Renew func(ctx context.Context, group, topic string)
 	// Unfinished reads in place of Scanner at an offset that the group has popped.
@@ -107,8 +107,8 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 	}
 	if q.Peek {
 		h.Renew(ctx, q.Group, q.Topic)
-	} else if err := h.Use(ctx, q.Group, q.Topic); err != nil {
-		return nil, err
+	} else {
+		h.Use(ctx, q.Group, q.Topic)
 	}
 	if held := h.Pullers.Offset(q.Group, q.Topic, q.QueueID) >= 0; h.notePuller(session, q) && held {
 		defer h.restorePuller(ctx, q)

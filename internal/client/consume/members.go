@@ -117,8 +117,5 @@ func (al *allocator) reregister(ctx context.Context, rd *round, brokers []string
 // groupRefused reports whether a broker lacks the consumer group and will not create it. The code alone does
 // not show that: it is also the response to a commit that precedes the group's first heartbeat.
 func groupRefused(err error) bool {
-	if client.LacksRoom(err) {
-		return true
-	}
 	return client.ErrorCode(err) == protocol.SubscriptionGroupNotExist && strings.Contains(protocol.AsError(err).Remark, remark.NoAutoGroup)
 }

@@ -447,7 +447,7 @@ func (rb *rebalancer) register(ctx context.Context, broker string) error {
 
 // announce sends the subscriptions to every broker, once per change. A broker that misses them
 // gets them from register or the next heartbeat. It logs a failure, and returns it only if access
-// is denied, or a disk has no room for the group or its subscriptions.
+// is denied.
 func (rb *rebalancer) announce(ctx context.Context) error {
 	latest := rb.subs.latest()
 	if rb.announcedVersion >= latest {
@@ -469,7 +469,7 @@ func (rb *rebalancer) announce(ctx context.Context) error {
 		if ctx.Err() == nil {
 			rb.log.Warn("heartbeat failed at some brokers", "error", err)
 		}
-		if client.RefusesHeartbeat(err) {
+		if errors.Is(err, protocol.ErrAccessDenied) {
 			return err
 		}
 		return nil

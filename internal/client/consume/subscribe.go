@@ -3,10 +3,10 @@ package consume
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
@@ -46,7 +46,7 @@ func (c *Consumer) Subscribe(ctx context.Context, topic string, f Filter) error 
 	}
 	err := c.awaitTopics(ctx, op, topic)
 	switch {
-	case !client.RefusesHeartbeat(err):
+	case !errors.Is(err, protocol.ErrAccessDenied):
 	case subscribed && !before.internal:
 		c.subs.set(topic, before.filter, time.Now()) // the rebalancer repeats the denied round
 	default:

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -46,7 +45,7 @@ func (r *recorder) record(ctx context.Context, sub subscription, routed bool) (s
 	r.unsupported = errors.Is(err, protocol.ErrNotSupported)
 	if err != nil {
 		r.log.Debug("subscription not recorded", "topic", sub.topic, "error", err)
-		if !permanent(err) || client.LacksRoom(err) {
+		if !permanent(err) {
 			if !done && ctx.Err() == nil {
 				r.failed[sub.topic] = err
 			}

@@ -2,11 +2,9 @@ package statefile
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -57,7 +55,7 @@ func TestRandomCopiesAndAReplayGiveTheMastersTable(t *testing.T) {
 		for step := 1; step <= 60; step++ {
 			name := fmt.Sprint("n", rng.IntN(3))
 			amend := func() {
-				_, _ = master.Amend(time.Time{}, name, nil, func(tx *Tx[setting]) {
+				master.Amend(time.Time{}, name, nil, func(tx *Tx[setting]) {
 					s, _ := tx.Get(name)
 					tx.Put(setting{name, s.Saved, step})
 				})
@@ -113,34 +111,4 @@ func TestACopyDoesNotUndoAChangeThatOvertookIt(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, master.All(), slave.All())
 	require.True(t, slave.NeedsCopy())
-}
-
-func TestARefusedChangeLeavesTheTableAsItWas(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "settings.json")
-	table := openSettings(t, file)
-	table.Lead(1)
-	errNoRoom := errors.New("no room")
-	table.SetAdmission(func(changed []setting) error {
-		if slices.ContainsFunc(changed, func(s setting) bool { return !table.Has(s.Name) && s.Name != "small" }) {
-			return errNoRoom
-		}
-		return nil
-	})
-	put := func(names ...string) error {
-		_, err := table.Update(time.Time{}, func(tx *Tx[setting]) error {
-			for _, name := range names {
-				tx.Put(setting{Name: name})
-			}
-			return nil
-		})
-		return err
-	}
-	require.ErrorIs(t, put("small", "large"), errNoRoom)
-	_, err := table.Amend(time.Time{}, "large", nil, func(tx *Tx[setting]) { tx.Put(setting{Name: "large"}) })
-	require.ErrorIs(t, err, errNoRoom)
-	require.Empty(t, table.All())
-	require.False(t, table.HasUnlogged())
-
-	require.NoError(t, put("small"))
-	require.Equal(t, []setting{{Name: "small"}}, openSettings(t, file).All())
 }

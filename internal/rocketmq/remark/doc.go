@@ -19,8 +19,5 @@ const NoRoom = "has no room for the"
 // Oversized follows the broker's name in the refusal of a send that would never fit.
 const Oversized = "refuses this send, also when it is empty"
 
-// NoRoomForNew is part of the refusal of a new group, topic or subscription on a full disk.
-const NoRoomForNew = NoRoom + " new"
-
 // OutsideQueue is part of the refusal of a reset to an offset that is deleted, counts as deleted, or is beyond the end.
 const OutsideQueue = "is outside of topic"
