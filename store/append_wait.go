@@ -38,7 +38,7 @@ func (a *appender) remeasure(ctx context.Context, b *Batch) error {
 // awaitCleaner lets a refused message wait for the next measurement while the cleaner is making room for it.
 // It reports whether to try the message again.
 func (a *appender) awaitCleaner(ctx context.Context, b *Batch, nextVerdict <-chan struct{}) bool {
-	if !a.guard.ledger.state().plan.makesRoom {
+	if !a.guard.ledger.state().Plan.MakesRoom {
 		return false
 	}
 	left := time.Until(b.spaceDeadline(ctx))

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // Carrying writes the copies and sweeps of a compaction, but keeps a queue's records from an
@@ -18,8 +19,6 @@ const (
 	// maxCarried limits the survivors of carried queues, which take 32 bytes each in memory and
 	// in the checkpoint. Beyond it, kept records stay in their files until their space is needed.
 	maxCarried = 4 << 20
-	// maxCarryStep is the size of the copies after which their old files are deleted.
-	maxCarryStep = 32 << 20
 )
 
 // Carry applies Config.Rules. It removes the records that have outlived their queue's retention.
@@ -43,7 +42,7 @@ func (s *Store) Carry(ctx context.Context, write func(context.Context, *Batch) e
 	if c.swept { // a step reads the queues that the sweeps change
 		err = cmp.Or(err, cm.flusher.sync(ctx))
 	}
-	if cm.guard.ledger.state().plan.readsKeys {
+	if cm.guard.ledger.state().Plan.ReadsKeys {
 		found, readErr := cm.findLatest(ctx)
 		err = errors.Join(err, readErr)
 		if found {
@@ -124,11 +123,11 @@ func (c *carrier) reclaim() error {
 // carry enables one step of a deletion. The next step waits until these files are deleted, so copies take little
 // space, and none are wasted while something else keeps the files.
 func (c *carrier) carry(wanted Deletion) error {
-	files, plan := c.log.Files(), c.guard.ledger.state().plan
-	if plan.least > 0 && plan.files > 0 { // appends wait for space, whatever else wants the files
+	files, plan := c.log.Files(), c.guard.ledger.state().Plan
+	if plan.Least > 0 && plan.Files > 0 { // appends wait for space, whatever else wants the files
 		wanted.Reason = DeletedForSpace
 	}
-	if c.log.Search(files, wanted.Last+1) <= 0 || wanted.Reason == DeletedForSpace && plan.files == 0 {
+	if c.log.Search(files, wanted.Last+1) <= 0 || wanted.Reason == DeletedForSpace && plan.Files == 0 {
 		return nil
 	}
 	needs, err := c.retention.needs(c.ruled, c.rules, wanted.Reason)
@@ -155,9 +154,9 @@ func (c *carrier) carry(wanted Deletion) error {
 	if n == 0 {
 		return nil
 	}
-	upTo := s.files[n].Base - 1
+	upTo := s.Files[n].Base - 1
 	if compacted > 0 && compacted <= upTo && c.cfg.CompactionDue != nil {
-		c.cfg.CompactionDue(Deletion{Reason: DeletedForCompaction, Files: n, First: s.files[0].Base, Last: upTo})
+		c.cfg.CompactionDue(Deletion{Reason: DeletedForCompaction, Files: n, First: s.Files[0].Base, Last: upTo})
 	}
 	if oldestOf(nil, pins) <= upTo {
 		c.moved = true
@@ -183,26 +182,26 @@ func oldestOf(needs []need, pins []pin) int64 {
 }
 
 // step returns how many files to empty now, or 0 if copying is not worth it or lacks the space.
-func (c *carrier) step(s *survey, wanted Deletion, plan cleaningPlan) int {
-	n := max(c.log.Search(s.files, wanted.Last+1), 0)
-	reach := s.reach(c.guard.ledger.state().usable)
+func (c *carrier) step(s *space.Survey, wanted Deletion, plan space.Plan) int {
+	n := s.FilesBefore(wanted.Last + 1)
+	reach := s.Reach(c.guard.ledger.state().Usable)
 	if wanted.Reason == DeletedForSpace { // the gain may be after the wanted files
-		n = min(n, plan.stretch(s, reach))
+		n = min(n, plan.Stretch(s, reach))
 	} else { // copying at most half limits both the copying and the disk use
-		n = s.stretchWithin(4, min(n, reach))
+		n = s.StretchWithin(4, min(n, reach))
 	}
 	if n == 0 {
 		return 0
 	}
-	n, sum := c.guard.ledger.beginStep(s, n)
-	survivors := sum.originals
+	step := c.guard.ledger.beginStep(s, n)
+	survivors := step.Originals
 	for _, q := range c.ruled {
 		survivors += int64(q.SurvivorCount())
 	}
-	if sum.originals > 0 && survivors > maxCarried && wanted.Reason != DeletedForSpace {
+	if step.Originals > 0 && survivors > maxCarried && wanted.Reason != DeletedForSpace {
 		return 0
 	}
-	return n
+	return step.Files
 }
 
 // move copies the needed records up to a position, and sweeps their queues. A queue that fails

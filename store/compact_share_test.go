@@ -91,11 +91,11 @@ const lightA, lightB, lightC = message.LightQueuePrefix + "a", message.LightQueu
 func TestTheQueuesOfAMessageShareItsCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharingDisk(t, map[string]int64{"T": 3, lightA: 0, lightC: 1})
-		assert.InDelta(t, 4*sharedBody, d.guard.ledger.state().load.live, sharedBody, "the survey counts each message once")
+		assert.InDelta(t, 4*sharedBody, d.guard.ledger.state().Load.Live, sharedBody, "the survey counts each message once")
 		assert.Equal(t, 4, d.move(nil))
 		want := map[string][]int64{"T": {3}, lightA: {0, 1, 2, 3}, lightB: nil, lightC: {1, 2, 3}}
 		assertOffsets(t, d.Store, want)
-		assert.InDelta(t, 4*sharedBody, d.guard.ledger.state().load.live, sharedBody)
+		assert.InDelta(t, 4*sharedBody, d.guard.ledger.state().Load.Live, sharedBody)
 
 		d.hold(map[string]int64{lightA: 3, lightC: 2})
 		d.addGarbage()
@@ -150,7 +150,7 @@ func TestAStepUsesTheSharedCopiesOfAnUnfinishedOne(t *testing.T) {
 			}
 			return nil
 		}), assert.AnError)
-		assert.InDelta(t, 4*sharedBody, d.guard.ledger.state().load.live, sharedBody)
+		assert.InDelta(t, 4*sharedBody, d.guard.ledger.state().Load.Live, sharedBody)
 		assert.Equal(t, 4, d.move(nil))
 		assertOffsets(t, d.Store, map[string][]int64{"T": {0, 1, 2, 3}, lightA: {0, 1, 2, 3}, lightB: {0, 1, 2, 3}})
 	})
@@ -170,12 +170,12 @@ func TestAMoveDoesNotEnlargeTheLiveBytesOfLightQueues(t *testing.T) {
 		end := d.Positions().Written
 		d.put("garbage", 60, 64)
 		d.leave(2000)
-		before := d.guard.ledger.state().load.live
+		before := d.guard.ledger.state().Load.Live
 		for range 10 {
 			require.NoError(t, d.step(nil))
 		}
 		require.Greater(t, d.Positions().Min, end)
 		d.leave(2000)
-		assert.InEpsilon(t, before, d.guard.ledger.state().load.live, 0.03)
+		assert.InEpsilon(t, before, d.guard.ledger.state().Load.Live, 0.03)
 	})
 }

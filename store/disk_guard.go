@@ -10,10 +10,11 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/internal/text/size"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // The disk guard measures the free space and refuses appends before the disk is full, because a full disk affects
-// more than this store. Before that, the oldest files are deleted if that frees enough; see space_rule.go. Reads
+// more than this store. Before that, the oldest files are deleted if that frees enough; see package space. Reads
 // continue, and appends resume as soon as there is space.
 //
 // It measures at Open, every Config.CleanInterval, when this store may have used a part of the allowed space, and
@@ -67,7 +68,7 @@ type diskGuard struct {
 	ledger ledger
 	// Hooks: appender.nextPosition, dispatcher.dispatched, and from the start of the janitor on retention.surveyForSpace.
 	nextPosition, dispatched func() int64
-	count                    func() (*survey, error)
+	count                    func() (*space.Survey, error)
 
 	// At the last measurement: the free space and the minimum of the tighter limit, and the free
 	// space of the disk. A free space is 0 if it is unknown.
@@ -86,8 +87,8 @@ type diskGuard struct {
 	// Owned by the janitor, or by Open and Close. probe is the running or uncollected call of FreeBytes, or nil.
 	probe *diskProbe
 	// fresh is the last measurement until a deletion has used it. It does not include the space that one frees.
-	fresh          *spaceState
-	tightest       limit           // when it was last known
+	fresh          *space.State
+	tightest       space.Limit     // when it was last known
 	verdict        *verdict        // until conclude
 	measuring      []chan struct{} // values of awaited that conclude closes
 	unfreed        unfreed
@@ -120,7 +121,7 @@ type diskProbe struct {
 // active reports whether the guard has a limit to watch.
 func (g *diskGuard) active() bool { return g.cfg.MinFreeBytes > 0 || g.cfg.MaxBytes > 0 }
 
-// warnIfUnchecked reports that the invariant of space_rule.go does not hold.
+// warnIfUnchecked reports that the invariant of package space does not hold.
 func (g *diskGuard) warnIfUnchecked() {
 	if g.cfg.keeps() && !g.active() && !g.cfg.Throwaway {
 		g.cfg.Logger.Warn("store: free space is not checked, so a full disk leaves no room for delivery; set MinFreeBytes to 1 or more, or set MaxBytes",
@@ -233,7 +234,7 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 		g.cfg.Logger.Warn("store: the free disk space is unknown; appends are accepted until a write fails", "dir", g.cfg.Dir, "err", err)
 	}
 	g.warnedUnknown = err != nil
-	state := &spaceState{usable: math.MaxInt64, metadataBytes: g.metadataBytes}
+	state := &space.State{Usable: math.MaxInt64, Metadata: g.metadataBytes}
 	if err != nil || g.cfg.MinFreeBytes <= 0 {
 		g.diskFree.Store(0)
 	} else {
@@ -241,12 +242,12 @@ func (g *diskGuard) noteFree(probe *diskProbe, free int64, err error) {
 		g.diskFree.Store(max(free, 1))
 		g.noteCapacity(free + probe.grown)
 		free = max(free-g.indexedSince(probe), 0)
-		state.limits = append(state.limits, g.cfg.diskLimit(free))
-		state.usable = g.usableBytes(free)
+		state.Limits = append(state.Limits, g.cfg.diskLimit(free))
+		state.Usable = g.usableBytes(free)
 	}
 	if g.cfg.MaxBytes > 0 {
-		state.used = g.dirBytes() + g.reserve.Lent()
-		state.limits = append(state.limits, g.cfg.dirLimit(state.used))
+		state.Used = g.dirBytes() + g.reserve.Lent()
+		state.Limits = append(state.Limits, g.cfg.dirLimit(state.Used))
 	}
 	g.apply(state, probe)
 	if probe.awaited != nil {

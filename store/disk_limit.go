@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // The disk guard watches two limits alike: the disk, and Config.MaxBytes.
@@ -17,6 +18,13 @@ const (
 	filesPerLimit = 64
 	// minScaledFileSize is the smallest log file that a small disk causes.
 	minScaledFileSize = 64 << 10
+)
+
+const (
+	// trimFactor is the multiple of MinFreeBytes below which old files are deleted.
+	trimFactor = 4
+	// headroomShare is the part of a small limit that sends leave free.
+	headroomShare = 6
 )
 
 // fitDisk scales the defaults to the disk of Dir and to MaxBytes. It expects those of withDefaults.
@@ -32,7 +40,7 @@ func (c Config) fitDisk() Config {
 		}
 	}
 	if c.hasFreeBytes && c.keeps() && c.MinFreeBytes > 0 { // a quota, whose size only its minimum suggests
-		quota := headroomShare * min(max(c.MinFreeBytes, minUnit*unitsPerMinimum), DefaultMinFreeBytes)
+		quota := headroomShare * min(max(c.MinFreeBytes, space.MinUnit*space.UnitsPerMinimum), DefaultMinFreeBytes)
 		c.capacity = min(cmp.Or(c.capacity, quota), quota)
 	}
 	if c.capacity > 0 { // a checkpoint holds the key index's table
@@ -54,7 +62,7 @@ func (g *diskGuard) deferSmallerFiles() {
 	}
 	earlier := min(size/files, DefaultFileSize, max(g.cfg.capacity/filesPerLimit, minScaledFileSize))
 	moreFiles := min(size/g.cfg.FileSize, g.log.Written()-g.log.First()+1) - files
-	if earlier > 2*g.cfg.FileSize && moreFiles*fileOverhead > room/4 {
+	if earlier > 2*g.cfg.FileSize && moreFiles*space.FileOverhead > room/4 {
 		g.cfg.Logger.Warn("store: there is no room to move the log into smaller files, so they keep their size until a start with more room",
 			"dir", g.cfg.Dir, "configured", g.cfg.FileSize, "size", earlier)
 		g.cfg.FileSize = earlier
@@ -81,21 +89,21 @@ func (c *Config) derivedBlocks() uint32 {
 }
 
 // diskLimit returns the limit of a disk with some free bytes.
-func (c *Config) diskLimit(free int64) limit {
-	return limit{free: free, min: c.MinFreeBytes, wanted: c.trimBelow, keeps: c.keeps()}
+func (c *Config) diskLimit(free int64) space.Limit {
+	return space.Limit{Free: free, Min: c.MinFreeBytes, Wanted: c.trimBelow, Keeps: c.keeps()}
 }
 
 // dirLimit returns the limit MaxBytes for a directory of some size.
-func (c *Config) dirLimit(used int64) limit {
+func (c *Config) dirLimit(used int64) space.Limit {
 	least := min(c.MaxBytes/headroomShare, DefaultMinFreeBytes)
 	wanted := min(trimFactor*least, 2*c.MaxBytes/headroomShare)
-	return limit{free: c.MaxBytes - used, min: least, wanted: wanted, ofDir: true, keeps: c.keeps()}
+	return space.Limit{Free: c.MaxBytes - used, Min: least, Wanted: wanted, OfDir: true, Keeps: c.keeps()}
 }
 
 // dirBytes returns the size of the directory. It counts whole blocks, as the disk does.
 func (g *diskGuard) dirBytes() int64 {
-	size := g.log.Size() + int64(len(g.log.Files())+2)*fileOverhead
-	if info, err := os.Stat(filepath.Join(g.log.Dir, commitlog.FirstName)); err == nil { // fileOverhead covers its last block
+	size := g.log.Size() + int64(len(g.log.Files())+2)*space.FileOverhead
+	if info, err := os.Stat(filepath.Join(g.log.Dir, commitlog.FirstName)); err == nil { // space.FileOverhead covers its last block
 		size += info.Size()
 	}
 	_ = filepath.WalkDir(g.cfg.Dir, func(path string, e fs.DirEntry, err error) error {

@@ -54,7 +54,7 @@ func (g *diskGuard) keepReserve(measure bool) {
 	size := g.wantedReserve
 	least := roundUpReserve(g.metadataBytes - g.configBytes.Load() + reserveWork)
 	if present := max(g.reserve.Size(), least); size > present && g.cfg.keeps() && g.active() {
-		size = present + g.ledger.takeRoom(size-present) // like a message, the part for the owner's files must leave the shares
+		size = present + g.ledger.growReserve(size-present) // like a message, the part for the owner's files must leave the shares
 	}
 	g.reserve.Resize(size)
 }

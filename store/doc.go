@@ -84,13 +84,14 @@
 //
 //	internal/consumequeue             queues and their extent files
 //	internal/keyindex                 the key index
+//	internal/space                    the rule that admits appends and plans the cleaning
 //	internal/commitlog                log files, their cache and their verification
 //	signals, health   health.go       wake-ups; why writes fail, and what reads found corrupt
 //	formatFile        format.go       the directory's format version
 //	dispatcher        dispatch*.go    adds records to the queues and the key index
 //	reader            read*.go        reads by offset, position, time and key
 //	checkpointer      checkpoint*.go  the checkpoint and commitlog/synced
-//	surveyor, ledger  space_*.go      the live records; the admission of appends
+//	surveyor, ledger  space_*.go      counts the live records and the costs of appends for that rule
 //	diskGuard         disk_*.go       free space and the reserve
 //	flusher           flush*.go       the goroutine that syncs; backpressure
 //	appender          append*.go      assigns positions and offsets; group commit

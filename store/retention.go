@@ -152,12 +152,12 @@ func (rt *retention) run(ticked bool) {
 	if err != nil {
 		rt.failed(err)
 	}
-	plan := rt.guard.ledger.state().plan
+	plan := rt.guard.ledger.state().Plan
 	appliesRules := (ticked || r.n > 0) && (len(r.rules) > 0 || rt.dispatcher.carried.Load())
-	if rt.cfg.CarryDue != nil && (rt.blocked.Load() != nil || appliesRules || plan.readsKeys) {
+	if rt.cfg.CarryDue != nil && (rt.blocked.Load() != nil || appliesRules || plan.ReadsKeys) {
 		rt.cfg.CarryDue()
 	}
-	if idle || plan.rolls == files[len(files)-1].Base {
+	if idle || plan.Rolls == files[len(files)-1].Base {
 		_ = rt.guard.withReserve(func() error {
 			rt.flusher.repairInReserve(rt.signals.janitorStop)
 			rt.appender.rollIdle()
@@ -264,7 +264,7 @@ func (rt *retention) trim(file *commitlog.File, why DeletionReason) error {
 	rt.lastError = ""
 	d := Deletion{Reason: why, Files: len(gone), First: gone[0].Base, Last: file.Base - 1}
 	logAt := rt.cfg.Logger.Info
-	if expected := rt.guard.tightest.ofDir || rt.cfg.keeps() && rt.cfg.scalesToDisk; why == DeletedForSpace && !expected {
+	if expected := rt.guard.tightest.OfDir || rt.cfg.keeps() && rt.cfg.scalesToDisk; why == DeletedForSpace && !expected {
 		logAt = rt.cfg.Logger.Warn
 	}
 	text := "store: deleted old commit-log files and their messages"

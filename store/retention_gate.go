@@ -180,7 +180,7 @@ func (rt *retention) limitByCompacted(r *removal) (int64, error) {
 	if rt.cfg.CompactionDue != nil {
 		rt.cfg.CompactionDue(r.deletion())
 	}
-	appendsWait := rt.guard.ledger.state().plan.least > 0
+	appendsWait := rt.guard.ledger.state().Plan.Least > 0
 	if r.why == DeletedForSpace || appendsWait {
 		rt.noteBlocked(r, pin)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // Rule defines which records of a queue outlive their files, or leave before them. The zero Rule
@@ -131,7 +132,7 @@ func (rt *retention) needs(queues []*consumequeue.Queue, rules map[QueueID]Rule,
 }
 
 // surveyForSpace counts what a deletion for space must keep.
-func (rt *retention) surveyForSpace() (*survey, error) {
+func (rt *retention) surveyForSpace() (*space.Survey, error) {
 	pins := rt.cfg.pins() // first, or a message that enters its queue meanwhile would be in neither list
 	var needs []need
 	rules := rt.rules()

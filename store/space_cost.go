@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/disk/vfs"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // What records take of a limit, now and later, in bytes. Admission and the survey both use these costs.
@@ -21,8 +21,6 @@ const (
 	keyBytes = 12
 	// storedKeyBytes adds its part of the headers in the smallest index files.
 	storedKeyBytes = 18
-	// fileOverhead is the directory of a log file, and the rest of its last block.
-	fileOverhead = 2 * vfs.BlockSize
 	// survivorBytes is the entry of a copy in the checkpoint, and in the file that replaces that.
 	survivorBytes = 2 * consumequeue.SurvivorSize
 	// firstCopyBytes is what its first copy adds to a record.
@@ -42,35 +40,21 @@ const (
 	subscriptionBytes  = 130
 )
 
-// cost is the space that a batch needs.
-type cost struct {
-	bytes   int64 // when it is written
-	later   int64 // in addition, while it is kept
-	largest int64 // of its records; 0 if they are not kept
-	fanOut  int64 // the most times its size that one of them adds later; see fanOutOf
-	// perReader is the part of later that each further reader of its light queues adds again.
-	perReader int64
-	// keys is the index entries beyond those in indexedBytes. They are written after the batch is dispatched.
-	keys int64
-	// keyDensity is the most bytes of key index per byte of one of its records.
-	keyDensity float64
-}
-
-// costOf returns the cost of a batch. The later cost of a delivery was admitted with its message,
+// costOf returns what a batch takes now, and the debt that it adds. The later cost of a delivery was admitted with its message,
 // unless it makes a retry or a dead letter wait again.
-func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
+func (c *Config) costOf(b *Batch, p Purpose) (k space.Cost) {
 	for i := range b.records {
 		r := &b.records[i]
 		size := int64(r.size)
-		k.bytes += c.storedBytes(size)
+		k.Bytes += c.storedBytes(size)
 		if !r.silent {
-			k.bytes += indexedBytes
+			k.Bytes += indexedBytes
 		}
-		k.keys += int64(max(r.keys-2, 0)) * storedKeyBytes
-		k.keyDensity = max(k.keyDensity, keyDensityOf(r.keys, size))
+		k.Keys += int64(max(r.keys-2, 0)) * storedKeyBytes
+		k.KeyDensity = max(k.KeyDensity, keyDensityOf(r.keys, size))
 		record := message.View(b.buf[r.at : r.at+r.size])
 		if r.light > 0 {
-			k.fanOut = max(k.fanOut, c.fanOutOf(record))
+			k.FanOut = max(k.FanOut, c.fanOutOf(record))
 		}
 		waits := r.state && r.silent || b.topic == message.ScheduleTopic
 		postponesOutcome := p == ForDelivery && waits && isOutcomeTopic(destinationOf(record))
@@ -79,18 +63,18 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 		}
 		switch {
 		case waits:
-			k.later += waitingBytes + c.waitingCost(record)
-			k.fanOut = max(k.fanOut, c.fanOutOf(record))
+			k.Later += waitingBytes + c.waitingCost(record)
+			k.FanOut = max(k.FanOut, c.fanOutOf(record))
 		case !c.keeps():
 			continue
 		case r.light > 0:
-			k.later += c.keptCost(record)
+			k.Later += c.keptCost(record)
 		default:
-			k.later += firstCopyBytes
+			k.Later += firstCopyBytes
 		}
-		k.largest = max(k.largest, size)
+		k.Largest = max(k.Largest, size)
 		if waits || r.light > 0 {
-			k.perReader += readerCost(lightQueuesOf(record))
+			k.PerReader += readerCost(lightQueuesOf(record))
 		}
 	}
 	return k
@@ -99,27 +83,14 @@ func (c *Config) costOf(b *Batch, p Purpose) (k cost) {
 // keeps reports whether Config.Rules may hold any new record.
 func (c *Config) keeps() bool { return c.ReplicateInReserve }
 
-// footprint is the space of some log entries.
-type footprint struct {
-	entries  int64 // in their files
-	overhead int64 // their part of the files' overhead
-}
-
-func (f footprint) total() int64 { return f.entries + f.overhead }
-
-func (f *footprint) add(other footprint) {
-	f.entries += other.entries
-	f.overhead += other.overhead
-}
-
 // footprintOf returns that of a record. Its overhead is that in a file of equal records.
-func (c *Config) footprintOf(size int64) footprint {
+func (c *Config) footprintOf(size int64) space.Footprint {
 	size += entryBytes
 	perFile := (c.FileSize + size - 1) / size
-	return footprint{entries: size, overhead: fileOverhead / perFile}
+	return space.Footprint{Entries: size, Overhead: space.FileOverhead / perFile}
 }
 
-func (c *Config) storedBytes(size int64) int64 { return c.footprintOf(size).total() }
+func (c *Config) storedBytes(size int64) int64 { return c.footprintOf(size).Total() }
 
 // keptCost returns the later cost of a message in its queues.
 func (c *Config) keptCost(record message.View) int64 { return firstCopyBytes + c.lightCostOf(record) }
@@ -139,7 +110,7 @@ func (c *Config) lightCost(names []byte) (total int64) {
 		if len(name) == 0 {
 			continue
 		}
-		total += int64(lightOffsetsRoom(1)) + sharedCopyBytes + c.sweepOf(len(name)).total()
+		total += int64(lightOffsetsRoom(1)) + sharedCopyBytes + c.sweepOf(len(name)).Total()
 		total += 2 * queueBytes(len(name), 1)         // in the checkpoint, and in the file that replaces that
 		if c.keeps() && !lite.IsQueue(string(name)) { // a survey finds it in Rule.PendingBytes, if the queue has none
 			total += subscriptionPlaces * int64(subscriptionBytes+len(name))
@@ -199,7 +170,7 @@ func (c *Config) fanOutOf(record message.View) int64 {
 	size := int64(len(record))
 	later := c.lightCostOf(record) + furtherKeyBytes(record)
 	if record.SysFlag()&message.FlagLightQueues == 0 { // it waits, so worstLoad may not know its queues
-		later += (unknownReaders - 1) * readerCost(lightQueuesOf(record))
+		later += (space.UnknownReaders - 1) * readerCost(lightQueuesOf(record))
 	}
 	return (later + size - 1) / size
 }
@@ -217,7 +188,7 @@ func isOutcomeTopic(topic string) bool {
 	return message.IsRetryTopic(topic) || message.IsDLQTopic(topic)
 }
 
-func (c *Config) sweepOf(topicLength int) footprint {
+func (c *Config) sweepOf(topicLength int) space.Footprint {
 	return c.footprintOf(int64(sweepFixed + topicLength))
 }
 
@@ -229,9 +200,3 @@ func queueBytes(topicLength int, records int64) int64 {
 
 // consumerBytes returns what a consumer of a light queue adds to the directory.
 func consumerBytes(nameLength int) int64 { return offsetPlaces * int64(nameLength+offsetBytes) }
-
-// stepBytes returns the cost of a step of the cleaner, for a file that is yet to be written. Its
-// last batch may overfill it.
-func (c *Config) stepBytes(live, lastBatch int64) int64 {
-	return min(live, c.FileSize+c.writeBytes()) + lastBatch + fileOverhead
-}

@@ -32,8 +32,8 @@ func TestTheDebtCoversTheIndexOfMovedRecords(t *testing.T) {
 				fillWith(t, s, record, ForMessage)
 				moveWholeLog(t, s, func() {
 					state := s.guard.ledger.state()
-					l := state.limits[0]
-					require.Less(t, l.shares(state.load).total()-l.room(state.load), l.unit(), "bytes that the shares lack")
+					l := state.Limits[0]
+					require.Less(t, l.Shares(state.Load).Total()-l.Room(state.Load), l.Unit(), "bytes that the shares lack")
 				})
 			})
 		})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/text/risk"
 	"github.com/pocketmq/pocketmq/internal/text/size"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // The disk guard turns each measurement into a state of the ledger, and into work for retention and the cleaner.
@@ -19,15 +20,8 @@ const maxLargestRecord = 64 << 20
 // thus counts them before the log takes about a hundredth of the space.
 const unknownFanOut = 64
 
-// gainPerRoom times the room for sends is the gain at which the cleaner begins to move a backlog. The
-// later it begins, the more a pass gains. Sends continue in the rest of the room while the pass runs.
-const gainPerRoom = 3
-
-// What is assumed for a light queue without a survey: its Rule.NewReaders, and the length of its name.
-const (
-	unknownReaders    = 16
-	unknownNameLength = 64
-)
+// unknownNameLength is assumed for a light queue without a survey.
+const unknownNameLength = 64
 
 // Values of diskGuard.earlier: what is known about the kept records of earlier runs.
 const (
@@ -37,53 +31,59 @@ const (
 )
 
 // apply completes a state that has only its limits, and publishes it.
-func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
+func (g *diskGuard) apply(state *space.State, probe *diskProbe) {
 	hasWrittenConfig := g.readConfigState() != probe.config // before the survey, which saves offsets
-	d := g.ledger.demands(0)
+	d := g.ledger.demands()
 	earlier := g.earlier.Load()
 	if earlier != earlierCounted {
-		d.fanOut = max(d.fanOut, unknownFanOut)
+		d.FanOut = max(d.FanOut, unknownFanOut)
 	}
 	worst := g.worstLoad(d)
-	near := slices.ContainsFunc(state.limits, func(l limit) bool { return !l.isFar(worst, d) })
+	near := slices.ContainsFunc(state.Limits, func(l space.Limit) bool { return !l.IsFar(worst, d.Refused) })
 	if !near {
-		state.uncountedDebt = worst.debt
+		state.UncountedDebt = worst.Debt
 		if g.cfg.keeps() {
-			state.uncountedLargest = worst.largest
+			state.UncountedLargest = worst.Largest
 		}
 	}
 	g.near.Store(near)
-	var s *survey
+	var s *space.Survey
 	if near && g.count != nil {
 		var err error
 		if s, err = g.count(); err != nil { // retention reports the error, and cannot delete anything
-			state.load = g.ledger.state().load
-			state.load.gain = 0
+			state.Load = g.ledger.state().Load
+			state.Load.Gain = 0
 		}
 	}
 	hasDeleted := g.log.First() != probe.first
 	hasCheckpointed := g.signals.checkpoints.Load() != probe.checkpoints // the disk held two checkpoints for a moment
-	hasChangedFiles := hasDeleted || probe.isDeleting || hasCheckpointed || hasWrittenConfig || d.reserveGrows || g.indexedSince(probe) > 0
+	hasChangedFiles := hasDeleted || probe.isDeleting || hasCheckpointed || hasWrittenConfig || d.ReserveGrows || g.indexedSince(probe) > 0
 	isSettled := !hasChangedFiles && g.nextPosition()-1 <= probe.dispatched
 	if s != nil {
-		d = g.ledger.demands(s.fanOut)
+		g.ledger.noteFanOut(s.FanOut)
+		d = g.ledger.demands()
 		if earlier == earlierCountable {
 			g.earlier.Store(earlierCounted)
 		}
-		awaitsKeys := s.unreadKeys && g.cfg.CarryDue != nil
-		if !hasWrittenConfig {
-			state.replacing = probe.config.temporary
+		awaitsKeys := s.UnreadKeys && g.cfg.CarryDue != nil
+		c := space.Circumstances{
+			Demands: d, Last: g.ledger.state(), IsSettled: isSettled && !awaitsKeys,
+			FreesNothing: g.unfreed.isPaused(time.Now()), Written: g.log.Written(),
+			Replacement: g.configBytes.Load() / 2, // the owner's files include their backups, and are replaced one at a time
 		}
-		g.plan(state, s, d, isSettled && !awaitsKeys)
+		if !hasWrittenConfig {
+			c.Replacing = probe.config.temporary
+		}
+		state.Complete(g.cfg.forSpace(), s, c)
 	} else {
-		state.floors = g.floorsOf(state, isSettled, 0)
+		state.SetFloors(g.ledger.state(), isSettled, 0)
 	}
 	if hasDeleted {
 		g.signals.wakeJanitor()
 	}
 	mayPinDelivered := earlier == earlierUnknown
-	if isSettled && !mayPinDelivered && !d.lendsShare {
-		g.warnUncleanable(state.isUncleanable())
+	if isSettled && !mayPinDelivered && !d.LendsShare {
+		g.warnUncleanable(state.IsUncleanable())
 	}
 	g.fresh = state
 	g.ledger.publish(state, probe.written, probe.dispatched)
@@ -93,107 +93,22 @@ func (g *diskGuard) apply(state *spaceState, probe *diskProbe) {
 	}
 }
 
-// worstLoad returns the load if the whole log is live.
-func (g *diskGuard) worstLoad(d demands) load {
+// worstLoad returns the load if the whole log is live, and every record has the highest later cost seen so far.
+// A limit that is far even then needs no survey.
+func (g *diskGuard) worstLoad(d space.Demands) space.Load {
 	bytes, records := g.log.Size(), g.log.Written()-g.log.First()+1
 	largest := min(bytes, maxLargestRecord)
-	worst := load{live: bytes, debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), step: largest, largest: largest}
+	worst := space.Load{Live: bytes, Debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), Step: largest, Largest: largest}
 	index := g.index.Size()
-	worst.debt += index.Unwritten
-	if g.queues.Light() > 0 || d.fanOut > 0 {
-		worst.debt += max(d.fanOut, 1) * (bytes + bytes/4 + index.Total + 2*worst.debt)
+	worst.Debt += index.Unwritten
+	if g.queues.Light() > 0 || d.FanOut > 0 {
+		worst.Debt += max(d.FanOut, 1) * (bytes + bytes/4 + index.Total + 2*worst.Debt)
 	}
-	worst.debt += int64(g.queues.Light()) * unknownReaders * consumerBytes(unknownNameLength)
+	worst.Debt += int64(g.queues.Light()) * space.UnknownReaders * consumerBytes(unknownNameLength)
 	if g.cfg.keeps() { // for Rule.PendingBytes
-		worst.debt += 3*g.configBytes.Load() + int64(g.queues.Len())*unknownReaders*consumerBytes(0)
+		worst.Debt += 3*g.configBytes.Load() + int64(g.queues.Len())*space.UnknownReaders*consumerBytes(0)
 	}
 	return worst
-}
-
-// isFar reports whether a limit has the wanted space even under the worst load, which saves the survey.
-func (l limit) isFar(worst load, d demands) bool {
-	return l.free >= max(l.wanted+worst.debt, l.needed(worst)+d.refused+l.min/4)
-}
-
-// floorsOf returns the floors of each limit. A measurement is settled if no append or change of a file
-// has overlapped it, and all keys are read. Any other may count a record and its replacement as live, or
-// miss freed space. It must not lower the room, because a false deficit would give the cleaner's
-// share away. In a true one, the higher floors refuse appends, and so a settled measurement follows.
-// During a step, even that may miss some bytes: the keys of the step's garbage are only estimated.
-func (g *diskGuard) floorsOf(state *spaceState, isSettled bool, mayMiss int64) (list []floors) {
-	last := g.ledger.state()
-	for _, l := range state.limits {
-		room := l.room(state.load)
-		i := slices.IndexFunc(last.limits, func(other limit) bool { return other.ofDir == l.ofDir })
-		switch {
-		case i < 0: // a new limit has no earlier room
-		case isSettled:
-			room = min(max(room, last.floors[i].room), room+mayMiss)
-		default:
-			room = max(room, last.floors[i].room)
-		}
-		list = append(list, l.floors(state.load, room))
-	}
-	return list
-}
-
-// plan sets the load, the floors and the plan of a state.
-func (g *diskGuard) plan(state *spaceState, s *survey, d demands, isSettled bool) {
-	reach := s.reach(state.usable)
-	dirWantsSpace := slices.ContainsFunc(state.limits, func(l limit) bool { return l.ofDir && l.free < l.wanted })
-	if g.unfreed.isPaused(time.Now()) && !dirWantsSpace { // copies would only take more of the disk
-		reach = 0
-	}
-	s.peakKeyDensity = max(s.peakKeyDensity, d.keyDensity)
-	ld := s.load(g.cfg, reach)
-	hidden := s.hiddenDebt(max(g.log.Search(s.files, d.stepEnd), 0), d.borrowed)
-	ld.debt += hidden
-	if g.cfg.keeps() { // the owner's files include their backups, and are replaced one at a time
-		replacement := g.configBytes.Load() / 2
-		ld.debt += replacement
-		ld.gain += min(state.replacing, replacement)
-	}
-	ld.gain += hidden
-	state.load = ld
-	state.floors = g.floorsOf(state, isSettled, hidden)
-	plan := cleaningPlan{due: math.MaxInt64, budget: maxCarryStep, stalled: d.stalled}
-	for i, f := range state.floors {
-		l := state.limits[i]
-		spare := l.free - l.reserved(ld)
-		budget := l.shares(ld).cleaning - l.unit()/2
-		if !s.compacted { // a compaction follows Carry, when the step's space is no longer set aside
-			budget = max(budget, spare/2)
-		}
-		plan.budget = min(plan.budget, budget)
-		plan.due = min(plan.due, max(gainPerRoom*(l.free-l.needed(ld)), f.gain))
-		appendsWait := l.free < l.needed(ld) || d.refused > 0 && spare < d.refused
-		if appendsWait {
-			plan.least = min(cmp.Or(plan.least, f.gain), f.gain)
-		}
-	}
-	plan.readsKeys = plan.least > 0 && s.compacted
-	plan.files = plan.stretch(s, reach)
-	staysFull := func(l limit) bool { return l.free+ld.gain < l.needed(ld) }
-	plan.makesRoom = plan.files > 0 && !slices.ContainsFunc(state.limits, staysFull)
-	lacksFiles := plan.files == 0 && plan.least > 0 && g.cfg.keeps()
-	last := s.files[len(s.files)-1]
-	if lacksFiles && last.Base <= g.log.Written() && s.stretchToGain(plan.least, reach) > 0 {
-		plan.rolls = last.Base
-	}
-	state.plan = plan
-}
-
-// stretch returns how many files are worth cleaning for space. Until appends wait, half of them must be
-// garbage, or they must gain p.due. Then any are that gain an eighth or p.least, or precede a stalled delivery.
-func (p cleaningPlan) stretch(s *survey, reach int) int {
-	reach = min(reach, len(s.files)-1)
-	if p.least == 0 {
-		return cmp.Or(s.stretchWithin(4, reach), s.stretchToGain(p.due, reach))
-	}
-	if n := s.stretchWithin(7, reach); n > 0 {
-		return n
-	}
-	return cmp.Or(s.stretchToGain(p.least, reach), s.stretchOfTombstones(p.least, reach), s.stretchBefore(p.stalled, reach))
 }
 
 // verdict is the result of a measurement.
@@ -224,21 +139,21 @@ func (g *diskGuard) conclude(deleted bool) {
 }
 
 // noteTightest returns why new messages are refused, or nil.
-func (g *diskGuard) noteTightest(state *spaceState, d demands) (full *DiskFullError) {
-	if len(state.limits) == 0 {
+func (g *diskGuard) noteTightest(state *space.State, d space.Demands) (full *DiskFullError) {
+	if len(state.Limits) == 0 {
 		g.free.Store(0)
 		g.tight.Store(false)
 	} else {
-		ld := state.load
-		l := slices.MinFunc(state.limits, func(a, b limit) int {
-			return cmp.Compare(float64(a.free)/float64(a.needed(ld)), float64(b.free)/float64(b.needed(ld)))
+		ld := state.Load
+		l := slices.MinFunc(state.Limits, func(a, b space.Limit) int {
+			return cmp.Compare(float64(a.Free)/float64(a.Needed(ld)), float64(b.Free)/float64(b.Needed(ld)))
 		})
 		g.tightest = l
-		g.free.Store(max(l.free, 1))
-		g.min.Store(l.min)
-		g.tight.Store(l.free < l.needed(ld)+max(l.min/2, d.refused))
-		if l.free+d.borrowed < l.needed(ld) {
-			full = g.ledger.refusalOf(l, l.free, l.needed(ld), state.used)
+		g.free.Store(max(l.Free, 1))
+		g.min.Store(l.Min)
+		g.tight.Store(l.Free < l.Needed(ld)+max(l.Min/2, d.Refused))
+		if l.Free+d.Borrowed < l.Needed(ld) {
+			full = g.ledger.errorOf(state, space.Shortage{Limit: slices.Index(state.Limits, l), Free: l.Free, Needed: l.Needed(ld)})
 		}
 	}
 	return full
@@ -275,18 +190,18 @@ func (g *diskGuard) excessForSpace(deletable int64) (bytes int64) {
 		return 0
 	}
 	g.fresh, g.deletesForDisk = nil, false
-	for _, l := range state.limits {
+	for _, l := range state.Limits {
 		var refused int64
-		if extra := g.ledger.demands(0).refused; extra > 0 {
-			refused = l.reserved(state.load) + extra
+		if extra := g.ledger.demands().Refused; extra > 0 {
+			refused = l.Reserved(state.Load) + extra
 		}
-		excess, short := l.excess(state.load, refused, deletable)
-		refusing := l.free < l.needed(state.load)
-		appendsWait := refusing || l.free < refused
+		excess, short := l.Excess(state.Load, refused, deletable)
+		refusing := l.Free < l.Needed(state.Load)
+		appendsWait := refusing || l.Free < refused
 		if excess == 0 && appendsWait && g.cfg.keeps() { // no held record is lost, and the cleaner may free the rest
 			excess = deletable
 		}
-		if !l.ofDir {
+		if !l.OfDir {
 			g.warnShort(l, short)
 			excess = g.unfreed.allow(excess, refusing, time.Now())
 			g.deletesForDisk = excess > 0
@@ -296,10 +211,10 @@ func (g *diskGuard) excessForSpace(deletable int64) (bytes int64) {
 	return bytes
 }
 
-func (g *diskGuard) warnShort(l limit, short bool) {
+func (g *diskGuard) warnShort(l space.Limit, short bool) {
 	if short && !g.warnedShort {
 		g.cfg.Logger.Warn("store: disk space is low, and deleting all old commit-log files would not free enough", "dir", g.cfg.Dir,
-			"free", l.free, "wanted", l.wanted, "log", g.log.Size(), risk.Stalled())
+			"free", l.Free, "wanted", l.Wanted, "log", g.log.Size(), risk.Stalled())
 	}
 	g.warnedShort = short
 }
@@ -334,16 +249,17 @@ func (g *diskGuard) usableBytes(free int64) int64 {
 	if free < reserveWork {
 		free += max(g.reserve.Lent(), reserveWork) // Store.Carry borrows the reserve
 	}
-	return free - 2*fileOverhead
+	return free - 2*space.FileOverhead
 }
 
 // fits reports whether the disk has room for a write that frees space.
 func (g *diskGuard) fits(bytes int64) bool {
 	free := cmp.Or(g.diskFree.Load(), math.MaxInt64/2)
-	return free+g.reserve.Lent() >= min(fitFloor(bytes), max(bytes, g.cfg.MinFreeBytes/2))
+	return free+g.reserve.Lent() >= min(space.FitFloor(bytes), max(bytes, g.cfg.MinFreeBytes/2))
 }
 
 // allowsReplication reports whether a full store takes its master's records. The master has admitted them, and frees them.
+// A store that keeps records therefore continues down to a quarter of its minimum.
 func (g *diskGuard) allowsReplication() bool {
 	least := g.min.Load()
 	if g.cfg.ReplicateInReserve {

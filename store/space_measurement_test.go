@@ -17,6 +17,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // measureAround runs act during a measurement, after the disk was measured. The next measurement lasts until the test ends.
@@ -169,7 +170,7 @@ func TestTheReplacementOfAnOwnersFileCausesNoDeficit(t *testing.T) {
 				d.leave(10 * fileKiB)
 				pass(10 * time.Minute) // the reserve grows with the files
 				d.leave(fileKiB + 1200)
-				require.Equal(t, noDeficit, d.guard.ledger.state().floors[0].deficit)
+				require.Equal(t, space.NoDeficit, d.guard.ledger.state().Floors[0].Deficit)
 
 				write(".tmp")
 				if endsDuringProbe {
@@ -179,8 +180,8 @@ func TestTheReplacementOfAnOwnersFileCausesNoDeficit(t *testing.T) {
 					d.leave(1200)
 				}
 				state := d.guard.ledger.state()
-				require.Less(t, state.limits[0].free, int64(fileKiB<<10))
-				assert.Equal(t, noDeficit, state.floors[0].deficit)
+				require.Less(t, state.Limits[0].Free, int64(fileKiB<<10))
+				assert.Equal(t, space.NoDeficit, state.Floors[0].Deficit)
 			})
 		})
 	}
@@ -202,9 +203,9 @@ func TestADeletedFileThatIsStillReadCausesNoDeficit(t *testing.T) {
 		require.NoError(t, d.log.Handles.Remove(d.log.Disk, path, path))
 
 		d.leave(200)
-		assert.Equal(t, noDeficit, d.guard.ledger.state().floors[0].deficit)
+		assert.Equal(t, space.NoDeficit, d.guard.ledger.state().Floors[0].Deficit)
 		d.log.Handles.Release(reader)
 		d.leave(200)
-		assert.Equal(t, uncleanable, d.guard.ledger.state().floors[0].deficit, "another program has the space")
+		assert.Equal(t, space.Uncleanable, d.guard.ledger.state().Floors[0].Deficit, "another program has the space")
 	})
 }

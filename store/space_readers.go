@@ -9,14 +9,9 @@ import (
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 
-// A reader stores an offset in each of its light queues. See docs/internals/space.md, "New lite groups".
-
-// readerLoad is what the offsets in light queues need.
-type readerLoad struct {
-	most     int64            // readers that a new light queue may get
-	byParent map[string]int64 // the bytes for one reader of all its lite topics
-	spare    int64            // the part of load.consumed for one further reader of each parent
-}
+// A reader stores an offset in each of its light queues.
+// The missing offsets of a bound group are debt. For the other subscriptions and for one
+// further group, sends leave the room as they do for consumed records.
 
 // AdmitReaders checks that n further readers have room for an offset in each lite topic of a parent.
 //
@@ -26,27 +21,9 @@ func (s *Store) AdmitReaders(ctx context.Context, parent string, n int, holding 
 	if err := s.Measure(ctx); err != nil {
 		return err
 	}
-	return s.guard.ledger.admitReaders(parent, n, holding)
-}
-
-// admitReaders refuses readers that would cause a deficit. Small offsets always pass, so that they can help to drain a full disk.
-func (l *ledger) admitReaders(parent string, n int, holding bool) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	state := l.stateLocked()
-	ld := state.load
-	size := int64(n) * ld.readers.byParent[parent]
-	for _, lim := range state.limits {
-		if holding && lim.ofDir || size <= lim.unit()/2 {
-			continue
-		}
-		floor := lim.free + lim.missing(ld) + size
-		if !holding { // the garbage may be theirs to keep
-			floor += ld.gain + ld.consumed - ld.readers.spare
-		}
-		if lim.free < floor {
-			return l.refusalOf(lim, lim.free, floor, state.used)
-		}
+	state := s.guard.ledger.state()
+	if short, refuses := state.RefuseReaders(parent, n, holding); refuses {
+		return s.guard.ledger.errorOf(state, short)
 	}
 	return nil
 }
@@ -70,22 +47,22 @@ func (c *counting) addReaders(rules map[QueueID]Rule) {
 	}
 	for id, rule := range rules {
 		if isLight(consumequeue.Key(id)) {
-			c.owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
+			c.Owed += int64(rule.NewReaders) * consumerBytes(len(id.Topic))
 		}
-		c.owed += rule.PendingBytes
-		c.readers.most = max(c.readers.most, int64(rule.NewReaders+rule.UnadmittedReaders))
+		c.Owed += rule.PendingBytes
+		c.Readers.Most = max(c.Readers.Most, int64(rule.NewReaders+rule.UnadmittedReaders))
 	}
-	c.readers.byParent = make(map[string]int64)
+	c.Readers.ByParent = make(map[string]int64)
 	for name, isStored := range c.liteTopics() {
 		parent := lite.Topic(name).Owner()
-		c.readers.byParent[parent] += consumerBytes(len(name))
+		c.Readers.ByParent[parent] += consumerBytes(len(name))
 		if !isStored { // the later cost of its waiting record has one reader
-			c.owed += int64(max(rules[QueueID{Topic: parent}].NewReaders-1, 0)) * consumerBytes(len(name))
+			c.Owed += int64(max(rules[QueueID{Topic: parent}].NewReaders-1, 0)) * consumerBytes(len(name))
 		}
 	}
-	for parent, size := range c.readers.byParent {
-		c.readers.spare += size
-		c.consumed += size * int64(1+rules[QueueID{Topic: parent}].UnadmittedReaders)
+	for parent, size := range c.Readers.ByParent {
+		c.Readers.Spare += size
+		c.Consumed += size * int64(1+rules[QueueID{Topic: parent}].UnadmittedReaders)
 	}
 }
 

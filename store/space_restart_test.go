@@ -78,7 +78,7 @@ func holdingConfig(t *testing.T, maxBytes int64) Config {
 func measuredRoom(t *testing.T, s *Store) (room, unit int64) {
 	require.NoError(t, s.Measure(t.Context()))
 	state := s.guard.ledger.state()
-	return state.limits[0].room(state.load), state.limits[0].unit()
+	return state.Limits[0].Room(state.Load), state.Limits[0].Unit()
 }
 
 // moveWholeLog appends garbage to a full store until the cleaner has passed all present records.

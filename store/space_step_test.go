@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // logDisk is a keeping store on a disk that holds only its log. It keeps the topics "a" and "b".
@@ -181,7 +182,7 @@ func TestADeletionDuringAMeasurementCausesNoDeficit(t *testing.T) {
 		synctest.Wait()
 
 		require.Greater(t, d.Positions().Min, int64(1))
-		assert.Greater(t, d.guard.ledger.state().floors[0].receipt, int64(400<<10))
+		assert.Greater(t, d.guard.ledger.state().Floors[0].Receipt, int64(400<<10))
 		assert.Nil(t, d.probing.Load(), "the store measures again")
 	})
 }
@@ -204,7 +205,7 @@ func TestACheckpointDuringAMeasurementCausesNoDeficit(t *testing.T) {
 		close(measured)
 		synctest.Wait()
 
-		assert.Equal(t, noDeficit, d.guard.ledger.state().floors[0].deficit)
+		assert.Equal(t, space.NoDeficit, d.guard.ledger.state().Floors[0].Deficit)
 	})
 }
 
@@ -214,11 +215,11 @@ func TestAStepDoesNotLendTheDebtToDeliveries(t *testing.T) {
 		putMany(t, d.Store, "a", 0, 4000) // their first copies are larger
 		d.put("garbage", 20, 64)
 		d.leave(1200)
-		before := d.guard.ledger.state().load.debt
+		before := d.guard.ledger.state().Load.Debt
 		require.NoError(t, d.step(func(isSweep bool) error {
 			if isSweep {
 				pass(DefaultCleanInterval)
-				assert.GreaterOrEqual(t, d.guard.ledger.state().load.debt, before-minUnit/2, "the overhead of files is an estimate")
+				assert.GreaterOrEqual(t, d.guard.ledger.state().Load.Debt, before-space.MinUnit/2, "the overhead of files is an estimate")
 			}
 			return nil
 		}))
@@ -265,31 +266,6 @@ func TestALookupThatOverlapsASecondMoveFindsItsRecord(t *testing.T) {
 			return d.reader.messageEntry(position)
 		}))
 	})
-}
-
-// Each adds the cost of its delivery, so a burst of them could take the room that delivers any.
-func TestPostponedOutcomesLeaveADiskItsShareOfDeliveries(t *testing.T) {
-	l := limit{free: 1 << 20, min: 700 << 10, keeps: true}
-	ld := load{live: 2 << 20, step: 90 << 10, largest: 400, waiting: true}
-	for ; l.free >= l.floors(ld, l.room(ld)).postponement+ld.largest; ld.debt += 300 {
-		ld.postponed += 300
-	}
-	f := l.floors(ld, l.room(ld))
-	assert.Greater(t, l.free-f.delivery-f.gain, int64(32<<10), "what a delivery has while the garbage is not worth cleaning")
-	ld.postponed = 300
-	assert.Equal(t, f.delivery, l.floors(ld, l.room(ld)).postponement, "one message may wait for days")
-}
-
-func TestPostponedOutcomesStayWithinMaxBytes(t *testing.T) {
-	l := limit{free: 1 << 20, min: 700 << 10, ofDir: true, keeps: true}
-	ld := load{live: 2 << 20, step: 90 << 10, largest: 400, waiting: true}
-	for ; l.free >= l.floors(ld, l.room(ld)).postponement+ld.largest; ld.debt += 300 {
-		ld.postponed += 300
-		require.Greater(t, l.room(ld), l.shares(ld).belowDeliveries())
-	}
-	l.free = -1 << 20
-	f := l.floors(ld, l.room(ld))
-	assert.Equal(t, f.delivery, f.postponement, "under a lowered limit")
 }
 
 func TestAFailedCheckpointReturnsItsSpace(t *testing.T) {

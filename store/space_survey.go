@@ -7,6 +7,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // surveyor counts the live records of each log file: those that a deletion of the file would have to copy first.
@@ -55,20 +56,22 @@ func (c *Config) pins() (list []pin) {
 // counting is one survey in progress.
 type counting struct {
 	*surveyor
-	*survey
-	known, next runCache // of the last survey, and for the next
-	records     int64    // live, in queues
-	checkpoint  int64    // its size once they have been moved, without the key index
+	*space.Survey
+	files       []*commitlog.File
+	loads       []fileCount // by file
+	known, next runCache    // of the last survey, and for the next
+	records     int64       // live, in queues
+	checkpoint  int64       // its size once they have been moved, without the key index
 	// held counts the live records that have no copy in their queue yet, by queue.
 	held map[*consumequeue.Queue]int64
 }
 
 // count surveys the log for a deletion for a reason.
-func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why DeletionReason) (*survey, error) {
+func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why DeletionReason) (*space.Survey, error) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	files := sv.log.Files()
-	c := counting{surveyor: sv, survey: &survey{files: files, loads: make([]fileLoad, len(files))}, known: sv.mu.runs[why], next: make(runCache)}
+	c := counting{surveyor: sv, Survey: new(space.Survey), files: files, loads: make([]fileCount, len(files)), known: sv.mu.runs[why], next: make(runCache)}
 	c.held = make(map[*consumequeue.Queue]int64, len(needs))
 	for _, e := range lightFirst(needs) {
 		if err := sv.queues.UnlessDropped(e.q, c.addQueue(e)); err != nil {
@@ -89,7 +92,7 @@ func (sv *surveyor) count(needs []need, pins []pin, rules map[QueueID]Rule, why 
 		sv.mu.runs = make(map[DeletionReason]runCache)
 	}
 	sv.mu.runs[why] = c.next
-	return c.survey, nil
+	return c.result(), nil
 }
 
 // lightFirst orders the needs so that the other queues find the records that they share with light queues.
@@ -119,11 +122,11 @@ func (c *counting) addConsumed() {
 			lightBytes += c.moveCost(q, originals)
 		}
 		if c.cfg.keeps() {
-			c.consumed += c.moveCost(q, max(originals-c.held[q], 0))
+			c.Consumed += c.moveCost(q, max(originals-c.held[q], 0))
 		}
 	}
 	if lightBytes > 0 {
-		c.fanOut = lightBytes/max(c.log.Size(), 1) + 1
+		c.FanOut = lightBytes/max(c.log.Size(), 1) + 1
 	}
 }
 
@@ -133,24 +136,24 @@ func (c *counting) moveCost(q *consumequeue.Queue, records int64) int64 {
 	if isLight(q.Key) {
 		perRecord = sharedCopyBytes
 	}
-	return records*perRecord + min(records, int64(len(c.files)))*c.cfg.sweepOf(len(q.Key.Topic)).total()
+	return records*perRecord + min(records, int64(len(c.files)))*c.cfg.sweepOf(len(q.Key.Topic)).Total()
 }
 
-func (c *counting) fileOf(position int64) *fileLoad {
+func (c *counting) fileOf(position int64) *fileCount {
 	return &c.loads[max(c.log.Search(c.files, position), 0)]
 }
 
 // addCompacted adds the compacted queues. For space, that includes the records that await their compaction.
 func (c *counting) addCompacted(why DeletionReason) error {
-	c.tombstonesDue = nowMillis() - c.tombstonePass().Milliseconds()
+	c.TombstonesDue = nowMillis() - c.tombstonePass().Milliseconds()
 	for _, q := range c.dispatcher.compactedQueues() {
 		if why != DeletedForSpace {
 			q.EachSurvivor(0, c.log.Written(), c.newQueueCount(q).addSurvivor)
 			continue
 		}
 		latest := c.latestRecords()[q]
-		c.compacted = true
-		c.unreadKeys = c.unreadKeys || latest.end < q.Bounds().Max
+		c.Compacted = true
+		c.UnreadKeys = c.UnreadKeys || latest.end < q.Bounds().Max
 		e := latest.need
 		e.q = q
 		if err := c.queues.UnlessDropped(q, c.addQueue(e)); err != nil {
@@ -165,8 +168,8 @@ func (c *counting) addPins(pins []pin) {
 	for _, p := range pins {
 		file := c.fileOf(p.position)
 		if p.bytes != 0 {
-			file.copies.entries += max(p.bytes, 0)
-			c.pinnedState += max(p.bytes, 0)
+			file.Copies.Entries += max(p.bytes, 0)
+			c.PinnedState += max(p.bytes, 0)
 			continue
 		}
 		w, known := c.mu.waiting[p.position]
@@ -175,19 +178,19 @@ func (c *counting) addPins(pins []pin) {
 		}
 		waiting[p.position] = w
 		copies := c.cfg.footprintOf(w.size + waitingBytes)
-		file.copies.add(copies)
-		c.owed += w.later
-		c.largest = max(c.largest, w.size)
-		c.fanOut = max(c.fanOut, w.fanOut)
-		c.peakKeyDensity = max(c.peakKeyDensity, w.keyDensity)
-		c.waitingKeyBytes += w.keyBytes
+		file.Copies.Add(copies)
+		c.Owed += w.later
+		c.Largest = max(c.Largest, w.size)
+		c.FanOut = max(c.FanOut, w.fanOut)
+		c.PeakKeyDensity = max(c.PeakKeyDensity, w.keyDensity)
+		c.WaitingKeyBytes += w.keyBytes
 		if w.isOutcome {
-			c.outcomes += copies.total()
-			c.postponed += w.later
+			c.Outcomes += copies.Total()
+			c.Postponed += w.later
 		}
 	}
 	c.mu.waiting = waiting
-	c.waiting = len(waiting) > 0
+	c.Waiting = len(waiting) > 0
 }
 
 // readWaiting returns the zero value for an unreadable record, which its owner reports or gives up.
@@ -220,42 +223,24 @@ func (c *counting) addUndispatched() {
 	for i := max(c.log.Search(c.files, dispatched+1), 0); i < len(c.files); i++ {
 		f := c.files[i]
 		settled := max(c.log.BytesUpTo(c.files, dispatched)-f.Header.Bytes, 0)
-		c.loads[i].copies.entries += max(f.Bytes()-settled, 0)
+		c.loads[i].Copies.Entries += max(f.Bytes()-settled, 0)
 	}
 }
 
-// survey is the result of a count.
-type survey struct {
-	files       []*commitlog.File
-	loads       []fileLoad // by file
-	owed        int64      // later costs outside the log's copies
-	largest     int64      // of the live records
-	outcomes    int64      // see load
-	pinnedState int64      // see load
-	postponed   int64      // see load
-	consumed    int64      // see load
-	readers     readerLoad // see load
-	waiting     bool       // see load
-	fanOut      int64      // about the largest of a live record; see cost
-	keyDensity  float64    // bytes of key index per byte of log
-	indexBytes  int64      // of the key index
-	// waitingKeyBytes is what the waiting records will add to the key index.
-	waitingKeyBytes int64
-	// peakKeyDensity is the largest cost.keyDensity of a waiting record. The ledger adds those of this run.
-	peakKeyDensity float64
-
-	compacted  bool // it has counted compacted queues for space
-	unreadKeys bool // some of their records may supersede others
-	// tombstonesDue is the time in Unix milliseconds before which a file must have been full to compact its tombstones.
-	tombstonesDue int64
+// fileCount is a log file while a survey counts its live records.
+type fileCount struct {
+	space.File
+	inLight   bitSet              // the records that light queues need, counted from the file's first
+	lastQueue *consumequeue.Queue // that has added records; a survey counts one queue at a time
 }
 
-// fileLoad is the live part of a log file.
-type fileLoad struct {
-	copies     footprint // at the end of the log
-	originals  int64     // records that have never been copied
-	tombstones int64     // bytes; see latestRecords
-	inLight    bitSet    // the records that light queues need, counted from the file's first
-
-	lastQueue *consumequeue.Queue // that has added records; a survey counts one queue at a time
+// result completes the survey with its files, as large as they are now.
+func (c *counting) result() *space.Survey {
+	c.Files = make([]space.File, len(c.files))
+	for i, f := range c.files {
+		file := c.loads[i].File
+		file.Base, file.Bytes, file.Created = f.Base, f.Bytes(), f.Header.Created
+		c.Files[i] = file
+	}
+	return c.Survey
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // queueCount adds the live records of one queue to a survey.
@@ -49,17 +50,17 @@ func (c *counting) addQueue(e need) error {
 	return nil
 }
 
-func (qc *queueCount) add(position, records int64, copies footprint, largest int64) *fileLoad {
+func (qc *queueCount) add(position, records int64, copies space.Footprint, largest int64) *fileCount {
 	file := qc.fileOf(position)
 	if file.lastQueue != qc.q { // each step ends with a sweep of the queue
 		file.lastQueue = qc.q
-		file.copies.add(qc.cfg.sweepOf(len(qc.q.Key.Topic)))
+		file.Copies.Add(qc.cfg.sweepOf(len(qc.q.Key.Topic)))
 	}
-	file.copies.add(copies)
+	file.Copies.Add(copies)
 	qc.records += records
-	qc.largest = max(qc.largest, largest)
+	qc.Largest = max(qc.Largest, largest)
 	if isOutcomeTopic(qc.q.Key.Topic) {
-		qc.outcomes += copies.total()
+		qc.Outcomes += copies.Total()
 	}
 	return file
 }
@@ -102,10 +103,10 @@ func (qc *queueCount) addSurvivors(e need) (first int64) {
 type survivorSum struct {
 	from, end        int64 // the positions that it may include
 	records, largest int64
-	copies           footprint
+	copies           space.Footprint
 
 	lastSize int64 // of the last copy
-	last     footprint
+	last     space.Footprint
 }
 
 // sumAfter returns a sum for the rest of the file with a position. It may include
@@ -128,7 +129,7 @@ func (s *survivorSum) add(cfg *Config, size int64) {
 		s.largest = max(s.largest, size)
 	}
 	s.records++
-	s.copies.add(s.last)
+	s.copies.Add(s.last)
 }
 
 func (qc *queueCount) addSum(sum survivorSum) {
@@ -138,7 +139,7 @@ func (qc *queueCount) addSum(sum survivorSum) {
 }
 
 func (qc *queueCount) addSurvivor(v consumequeue.Survivor) {
-	var copies footprint // the size of a shared copy includes its sharers
+	var copies space.Footprint // the size of a shared copy includes its sharers
 	if !qc.isShared(v.Position) {
 		copies = qc.cfg.footprintOf(int64(v.Size))
 	}
@@ -151,10 +152,10 @@ func (qc *queueCount) addUnit(u Unit) {
 	switch {
 	case qc.hasUnswept(r):
 		qc.held[qc.q]++
-		qc.add(u.Position, 0, footprint{}, 0)
+		qc.add(u.Position, 0, space.Footprint{}, 0)
 		return
 	case qc.isShared(u.Position):
-		r.copies = footprint{entries: sharerBytes}
+		r.copies = space.Footprint{Entries: sharerBytes}
 	}
 	qc.addRun(r)
 	qc.addIfTombstone(u.Offset, u.Position, int64(u.Size))
@@ -163,7 +164,7 @@ func (qc *queueCount) addUnit(u Unit) {
 func (qc *queueCount) addRun(r run) {
 	records := r.end - r.first
 	qc.held[qc.q] += records
-	qc.add(r.position, records, r.copies, r.largest).originals += records
+	qc.add(r.position, records, r.copies, r.largest).Originals += records
 }
 
 func (qc *queueCount) isTombstone(offset int64) bool {
@@ -173,7 +174,7 @@ func (qc *queueCount) isTombstone(offset int64) bool {
 
 func (qc *queueCount) addIfTombstone(offset, position, size int64) {
 	if qc.isTombstone(offset) {
-		qc.fileOf(position).tombstones += size
+		qc.fileOf(position).Tombstones += size
 	}
 }
 
@@ -212,7 +213,7 @@ type runKey struct {
 type run struct {
 	first, end int64 // offsets
 	position   int64 // of the first
-	copies     footprint
+	copies     space.Footprint
 	largest    int64
 }
 
@@ -241,7 +242,7 @@ func (c *counting) runsIn(key runKey, first, end int64) ([]run, error) {
 		}
 		last := &runs[len(runs)-1]
 		last.end = one.end
-		last.copies.add(one.copies)
+		last.copies.Add(one.copies)
 		last.largest = max(last.largest, one.largest)
 	})
 	c.next[key] = runs

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
+	"github.com/pocketmq/pocketmq/store/internal/space"
 )
 
 // Usage describes the resources of a store.
@@ -51,16 +52,16 @@ func (s *Store) Usage() Usage {
 // would take the space that delivers the kept records. It reflects the last measurement.
 func (s *Store) LimitsPins() bool {
 	state := s.guard.ledger.state()
-	return slices.ContainsFunc(state.limits, func(l limit) bool { return l.limitsPins(state.load) })
+	return slices.ContainsFunc(state.Limits, func(l space.Limit) bool { return l.LimitsPins(state.Load) })
 }
 
 // Deficits reports whether the disk and Config.MaxBytes lack so much of the room for deliveries that the
 // largest kept record may not fit. It reflects the last measurement.
 func (s *Store) Deficits() (ofDisk, ofMaxBytes bool) {
 	state := s.guard.ledger.state()
-	for _, l := range state.limits {
-		lacksUnit := l.missing(state.load) > l.unit()
-		if l.ofDir {
+	for _, l := range state.Limits {
+		lacksUnit := l.Missing(state.Load) > l.Unit()
+		if l.OfDir {
 			ofMaxBytes = lacksUnit
 		} else {
 			ofDisk = lacksUnit

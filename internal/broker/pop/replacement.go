@@ -13,7 +13,8 @@ import (
 
 // A replacement is a send-back that a full broker stores in the room of its message. A crash can prevent the
 // commit that releases the message, and a second copy would take that room permanently. The message
-// therefore gets an entry first, and the copy itself marks that entry. See docs/internals/space.md.
+// therefore gets an entry first, and the copy itself marks that entry. A repeated send-back then
+// succeeds without a copy, until a reset ends the state.
 
 // Replace calls write to store the replacement of the first unfinished message of a queue. write gives the
 // copy the mark, unless that is 0. Call it within BeginWrite.

@@ -11,7 +11,9 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// A lite group stores an offset in each lite topic of its parent. See docs/internals/space.md, "New lite groups".
+// A lite group stores an offset in each lite topic of its parent. No share covers any number of groups, so the
+// broker admits a group before it binds it. One with a subscription keeps the backlog anyway, so it may take the room
+// of the other subscriptions, and exceed MaxBytes. One without must leave their room.
 
 // AdmitLiteGroup refuses a group whose offsets lack room. joining has the groups that were admitted for the
 // same parent, but do not read it yet.

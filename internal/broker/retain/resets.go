@@ -6,7 +6,8 @@ import (
 )
 
 // A replacement has taken the room of its message. While the broker is full, a reset or a seek therefore
-// treats that message as deleted, although the cleaner may not have reached its file yet.
+// treats that message as deleted, although the cleaner may not have reached its file yet. Other lower commits, new
+// subscriptions and the resets of lite topics are not limited, and can cause a deficit.
 
 // ResetFloors returns the first offset to which a group may return, for the queues of a topic that have such a limit.
 // It is never after the committed offset, so it skips no unfinished message.

@@ -7,7 +7,8 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// A full broker resumes one discarded transaction at a time. These are the conditions; see docs/internals/space.md.
+// A full broker resumes one discarded transaction at a time. Two conditions ensure that the copies do not
+// accumulate: the earlier resumed ones are consumed, and finishing the discarded one releases it.
 
 // BacklogAhead returns a topic whose unconsumed messages may be earlier ones like rec, or "". That is
 // its own topic, or any light queue if it names some. rec is a copy of the message at a position.

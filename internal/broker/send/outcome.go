@@ -50,7 +50,8 @@ func (h *Handlers) markingReplacements(ctx context.Context, group string, v mess
 	}
 }
 
-// writeWithoutGrowth stores the outcome of a retry in the space of that retry, or a resend as it is.
+// writeWithoutGrowth stores the outcome of a retry in the space of that retry, so that repeated failures do not
+// enlarge a deficit. It takes a timer instead of a delay level, and shortens the error. A resend is stored as it is.
 func (h *Handlers) writeWithoutGrowth(position int64, rec message.Record, write OutcomeWriter) error {
 	v, err := h.Storage.Message(position)
 	if err != nil {

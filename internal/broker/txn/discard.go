@@ -70,7 +70,8 @@ func (s *Service) resume(ctx context.Context, _ *node.Session, q *protocol.Resum
 }
 
 // appendResumed stores the new transaction of the discarded one at a position. If that lacks space,
-// it is stored as a delivery, one at a time. See docs/internals/space.md.
+// it is stored as a delivery, one at a time: it is a second copy, and the share of deliveries holds only one.
+// Its topic must then have neither an open transaction nor a backlog.
 func (s *Service) appendResumed(ctx context.Context, rec *message.Record, position int64) error {
 	write := func(purpose store.Purpose) error {
 		batch := s.Log.Storage.Store().NewBatch()

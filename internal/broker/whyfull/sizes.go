@@ -12,7 +12,7 @@ import (
 )
 
 // Estimates of what messages take of a limit: their records, and what the store reserves
-// for each light queue and lite topic. See docs/internals/space.md.
+// for each light queue and lite topic. See store/space_cost.go.
 
 // The size of a queue's backlog is estimated from about this many runs of messages. They cover all of a short one,
 // in which a few large messages may hold most of the space.

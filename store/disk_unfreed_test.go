@@ -2,56 +2,13 @@ package store
 
 import (
 	"context"
-	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
-
-// Steps 3 and 4 of docs/internals/space.md. A directory may be any amount above MaxBytes. A disk has what admission has left.
-func TestTheLargestRecordFitsWheneverTheCleanerRests(t *testing.T) {
-	t.Parallel()
-	rng := rand.New(rand.NewPCG(testenv.Seed(t), 0))
-	for range 10_000 {
-		l := limit{min: 1 + rng.Int64N(256<<20), ofDir: rng.IntN(2) == 0, keeps: true}
-		ld := load{live: 1 + rng.Int64N(1<<30), debt: rng.Int64N(1 << 28), largest: rng.Int64N(4 << 20), gain: rng.Int64N(l.unit())}
-		ld.step = ld.largest + rng.Int64N(5<<20)
-		room := l.shares(ld).belowOutcomes() + rng.Int64N(2*l.shares(ld).outcomes)
-		if l.ofDir {
-			room -= rng.Int64N(1 << 30)
-		}
-		l.free = room + ld.debt - ld.gain
-		f := l.floors(ld, l.room(ld))
-		require.LessOrEqual(t, ld.gain, f.gain)
-		require.GreaterOrEqual(t, l.free-f.delivery, ld.largest+copySlack, "%+v %+v", l, ld)
-		require.Less(t, f.receipt, f.delivery)
-		if l.ofDir || room >= l.shares(ld).total() {
-			require.GreaterOrEqual(t, l.free-f.outcome, ld.largest+copySlack, "%+v %+v", l, ld)
-		}
-		if !l.ofDir {
-			require.GreaterOrEqual(t, f.receipt, ld.debt+ld.step, "the cleaner keeps its share")
-		}
-	}
-}
-
-func TestStoredOutcomesDoNotExtendTheirShare(t *testing.T) {
-	t.Parallel()
-	l := limit{free: -5 << 20, min: 1 << 20, ofDir: true, keeps: true}
-	ld := load{live: 9 << 20, step: 100 << 10, largest: 1 << 10}
-	share := l.shares(ld).outcomes + ld.live/8 // far above the limit
-	for l.free-ld.largest >= l.floors(ld, l.room(ld)).outcome {
-		l.free -= ld.largest
-		ld.live += ld.largest
-		ld.outcomes += ld.largest
-		require.LessOrEqual(t, ld.outcomes, share)
-	}
-	assert.Greater(t, ld.outcomes, share-ld.largest)
-}
 
 func TestUnfreedDeletionsAreTestedEverMoreRarely(t *testing.T) {
 	t.Parallel()
@@ -110,16 +67,6 @@ func TestAStepUsesTheCopiesOfAnInterruptedOne(t *testing.T) {
 		require.NoError(t, s.Check(t.Context()))
 		mustClose(t, s)
 	})
-}
-
-func TestASmallDeficitLeavesAStepWithinMaxBytes(t *testing.T) {
-	t.Parallel()
-	l := limit{min: 700 << 10, ofDir: true, keeps: true}
-	ld := load{live: 3 << 20, debt: 230 << 10, step: 90 << 10, largest: 2 << 10}
-	for missing := int64(0); missing <= ld.debt; missing += 1 << 10 {
-		l.free = ld.debt + l.shares(ld).belowOutcomes() - missing
-		require.GreaterOrEqual(t, l.floors(ld, l.room(ld)).receipt, ld.step, "%d bytes are missing", missing)
-	}
 }
 
 func TestGrowingFilesDoNotHideTheSpaceOfADeletion(t *testing.T) {
