@@ -3,6 +3,7 @@ package litetopics
 import (
 	"context"
 
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -31,8 +32,7 @@ func (s *Service) dropUnusedParentOffsets(ctx context.Context) error {
 
 // hasUnusedOffsets reports whether a group keeps messages by offsets in its parent that none of its clients moves.
 func (s *Service) hasUnusedOffsets(group, parent string) bool {
-	isKeeping := s.Meta.KeepsUnconsumed() && parent != "" && s.IsBound(group, parent) && s.Meta.HasOffsets(group, parent)
-	return isKeeping && s.HasOnlyLiteClients(group, parent)
+	return s.Meta.KeepsUnconsumed() && parent != "" && s.Mode(group, parent) == progress.ModeBecomingLite
 }
 
 // SkipParent precedes a reset of a group to the end of a topic, within BeginWrite. It deletes unused offsets,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/apache"
 	"github.com/pocketmq/pocketmq/internal/rocketmq/lite"
@@ -56,14 +57,16 @@ func (s *Service) PrepareBinding(ctx context.Context, session *node.Session, gro
 	return s.beginBinding(ctx, by, group, parent)
 }
 
-// beginBinding follows checkBinding. Unless it fails, the caller calls done after the binding.
+// beginBinding keeps removals and sends from invalidating the checks of a binding, and reports what the group loses.
+// Unless it fails, the caller calls done after the binding.
 func (s *Service) beginBinding(ctx context.Context, by binder, group, parent string) (done func(), _ error) {
 	resume, err := s.keepLiteBacklog(ctx, group, parent)
 	if err != nil {
 		return nil, err
 	}
 	done = resume
-	if s.Meta.Durable() && parent != "" && !s.IsBound(group, parent) {
+	isNewBinding := parent != "" && !s.IsBound(group, parent)
+	if s.Meta.Durable() && isNewBinding {
 		remove := s.leavers.add(group, parent)
 		done = func() {
 			remove()
@@ -80,10 +83,11 @@ func (s *Service) beginBinding(ctx context.Context, by binder, group, parent str
 }
 
 // keepLiteBacklog pauses removals for the binding of a group that reads the parent's own queues. Its lite topics may expire until
-// then, so a running removal could overtake checkBinding or carryProgress. Unless it fails, the caller calls resume after the binding.
+// then, so a removal could delete a part of its backlog after the check. Unless it fails, the caller calls resume after the binding.
 func (s *Service) keepLiteBacklog(ctx context.Context, group, parent string) (resume func(), _ error) {
-	readsParent := parent != "" && !s.IsBound(group, parent) && s.Meta.HasOffsets(group, parent)
-	if !readsParent {
+	mode := s.Mode(group, parent)
+	readsParent := mode == progress.ModeOrdinary || mode == progress.ModeBoundElsewhere
+	if parent == "" || !readsParent {
 		return func() {}, nil
 	}
 	resume, err := s.Storage.PauseRemovals(ctx)
@@ -151,7 +155,9 @@ func (s *Service) checkBacklog(group, parent string) error {
 // topic. It does not count the groups that are leaving.
 func (s *Service) skipsUnnamed(parent string, leaving ...string) bool {
 	for scope := range s.ScopesIn(parent) {
-		bound := slices.Contains(leaving, scope.Group) || s.IsBound(scope.Group, parent) && !s.Meta.HasOffsets(scope.Group, parent)
+		// This is ModeLite. Mode would also lock the tables of clients, at each such send.
+		isLite := s.IsBound(scope.Group, parent) && !s.Meta.HasOffsets(scope.Group, parent)
+		bound := isLite || slices.Contains(leaving, scope.Group)
 		if !bound && (groups.Keeps(s.Subscriptions(scope).Of(parent)) || scope.Broadcasting && slices.Contains(scope.Topics, parent)) {
 			return false
 		}

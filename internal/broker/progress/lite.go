@@ -45,11 +45,9 @@ func (t *Tracker) committedOrBound(group, topic string) []string {
 	return topics
 }
 
-// ReadsLite reports whether the lite topics of a topic count for a group. Clients without lite topics
-// can still read the parent's own queues in a bound group. Once it has offsets there, its lite topics
-// count only while a client subscribes to them.
-func (t *Tracker) ReadsLite(group, topic string) bool {
-	return t.IsBound(group, topic) && (!t.Meta.HasOffsets(group, topic) || t.Lite.HasClients(group))
+// MayHaveReadLite reports whether a group may have finished messages in the lite topics of a topic.
+func (t *Tracker) MayHaveReadLite(group, parent string) bool {
+	return t.IsBound(group, parent) || t.Records(group).Of(parent).WasBound || t.Meta.Offsets.HasLite(group, parent)
 }
 
 // startInParent follows a pull. It gives a bound group its first offsets in the parent's own queues, as a pop does.
@@ -82,8 +80,11 @@ func (t *Tracker) HasOnlyLiteClients(group, parent string) bool {
 // QueueIDs yields the queues that a group reads, of a topic that has n.
 func (t *Tracker) QueueIDs(group, topic string, n int) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		if n > 0 && t.ReadsLite(group, topic) && (!yield(protocol.AllQueues) || !t.Meta.HasOffsets(group, topic)) {
-			return
+		if n > 0 && t.Mode(group, topic).ReadsLite() {
+			// The offsets are read again, because a caller may take long for the sum of the lite topics.
+			if !yield(protocol.AllQueues) || !t.Meta.HasOffsets(group, topic) {
+				return
+			}
 		}
 		for id := 0; id < n && yield(id); id++ {
 		}
@@ -117,19 +118,18 @@ func (t *Tracker) hasChosen(group, queue string) bool {
 	return started || t.Lite.Reads(group, queue)
 }
 
-// HasQueue reports whether a stored queue is among the Parts of Queues.
+// HasQueue reports whether the messages of a stored queue or lite topic count as a group's lag.
 func (t *Tracker) HasQueue(s Scope, topic string, id int) bool {
 	owner := lite.Topic(topic).Owner()
 	if !slices.Contains(s.Counted(), owner) {
 		return false
 	}
-	readsLite := t.ReadsLite(s.Group, owner)
+	mode := t.Mode(s.Group, owner)
 	if owner != topic {
-		return readsLite && (t.Meta.Groups.Lite(s.Group).Wildcard || t.hasChosen(s.Group, topic))
+		return mode.ReadsLite() && (t.Meta.Groups.Lite(s.Group).Wildcard || t.hasChosen(s.Group, topic))
 	}
 	config, _ := t.Meta.Topics.Get(topic)
-	readsOwnQueues := !readsLite || t.Meta.HasOffsets(s.Group, topic)
-	return readsOwnQueues && id < config.ReadQueues && t.Counts(s, topic, id)
+	return mode != ModeLite && id < config.ReadQueues && t.Counts(s, topic, id)
 }
 
 func (t *Tracker) liteSum(group, parent string, all bool) protocol.ConsumeStats {

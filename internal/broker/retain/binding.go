@@ -13,12 +13,15 @@ import (
 // A group's losses are counted in the parent's own queues until its binding, and then in the lite topics.
 // Another group can keep a message in the parent after its lite topic has lost it.
 
-// ReportBinding precedes the binding of a group. It reports the messages that only the lite topics have lost.
+// ReportBinding reports the messages that only the lite topics have lost, because a group that is about to be
+// bound will never get them.
 func (p *Policy) ReportBinding(group, parent string) {
 	subscription := p.Records(group).Of(parent)
 	subscribes := subscription.State != "" && subscription.State != protocol.SubscriptionDeleted
 	keptAll := p.Meta.Durable() && !p.Meta.Mark.Partial() && p.Meta.MaxAge(parent) == 0 // the lite topics lost only what it had finished
-	if !subscribes || keptAll || p.IsBound(group, parent) || p.Meta.HasOffsets(group, parent) {
+	mode := p.Mode(group, parent)
+	readsNeither := mode == progress.ModeUnstarted || mode == progress.ModeFormerLite
+	if !subscribes || keptAll || !readsNeither {
 		return
 	}
 	retention := max(p.Meta.Retentions()[parent], 0)

@@ -64,7 +64,7 @@ func (p *Policy) countSubscribers(rules map[store.QueueID]store.Rule) {
 			}
 		}
 		for _, r := range p.Subscriptions(s) {
-			if groups.Keeps(r) && !message.IsLightQueue(r.Topic) && p.coversLite(s.Group, r.Topic) {
+			if groups.Keeps(r) && !message.IsLightQueue(r.Topic) && p.Mode(s.Group, r.Topic).CoversLite() {
 				p.countLiteSubscriber(rules, s.Group, r.Topic)
 			}
 		}

@@ -32,12 +32,12 @@ type liteSubscriber struct {
 	readerOf func(queue string) reader
 }
 
-// LiteGate returns the gate for the present subscriptions.
+// LiteGate collects the groups that a parent's lite topics must wait for, so that one pass can check many names.
 func (p *Policy) LiteGate(parent string) LiteGate {
 	g, all := LiteGate{policy: p, parent: parent, inParent: make(map[string]parentProgress)}, make(readership)
 	for s := range p.ScopesIn(parent) {
 		p.noteReadership(all, s)
-		if r := p.Subscriptions(s).Of(parent); r.State != "" && p.coversLite(s.Group, parent) {
+		if r := p.Subscriptions(s).Of(parent); r.State != "" && p.Mode(s.Group, parent).CoversLite() {
 			subscriber := p.subscriber(s.Group, r)
 			g.groups = append(g.groups, liteSubscriber{subscriber, p.liteReaders(subscriber, parent)})
 		}
@@ -50,16 +50,12 @@ func (p *Policy) LiteGate(parent string) LiteGate {
 	return g
 }
 
-func (p *Policy) coversLite(group, parent string) bool {
-	return p.Meta.Groups.Lite(group).Parent != "" || !p.Meta.HasOffsets(group, parent)
-}
-
 // liteReaders returns a function for a subscriber's reader of a lite topic of a parent. That omits
 // what the group has finished in the parent's own queues, also if it is now bound to another parent.
 func (p *Policy) liteReaders(subscriber reader, parent string) func(queue string) reader {
 	group := subscriber.group
 	own := func(queue string) reader { return subscriber.at(p.Queue(progress.Scope{Group: group}, queue, 0)) }
-	if !p.Meta.HasOffsets(group, parent) || p.ReadsLite(group, parent) {
+	if !p.Mode(group, parent).ReadsOnlyOwnQueues() {
 		return own
 	}
 	inParent := p.progressInParent(group, parent)

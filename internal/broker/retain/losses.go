@@ -114,7 +114,7 @@ func (p *Policy) lostBy(r reader, gone ranges) int64 {
 // have finished. A group that has changed to ordinary consumers does not lose those.
 func (p *Policy) finishedInLiteTopics(r reader, gone, unfinished ranges) (n int64) {
 	parent := r.queue.Topic
-	if !p.Meta.KeepsUnconsumed() || !p.mayHaveReadLite(r.group, parent) {
+	if !p.Meta.KeepsUnconsumed() || !p.MayHaveReadLite(r.group, parent) {
 		return 0
 	}
 	end := gone[len(gone)-1].Max

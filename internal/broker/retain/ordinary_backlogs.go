@@ -17,7 +17,7 @@ type groupInParent struct{ group, parent string }
 // noteOrdinaryBacklog adds a reader of a parent's own queue, unless it keeps only some ranges or its group covers the lite topics.
 func (p *Policy) noteOrdinaryBacklog(all ordinaryBacklogs, r reader) {
 	keepsAll := r.lag > 0 && !r.expired && r.keeps == nil
-	if !keepsAll || p.coversLite(r.group, r.queue.Topic) {
+	if !keepsAll || p.Mode(r.group, r.queue.Topic).CoversLite() {
 		return
 	}
 	var first int64

@@ -21,23 +21,29 @@ const (
 	needsStoredInLite                // the same, but the lite topics have kept the backlog since the subscription began
 )
 
+// needInParent chooses what a parent's own queues keep for a group, so that messages that it has
+// finished in the lite topics do not fill the disk.
 func (p *Policy) needInParent(s progress.Scope, parent string) parentNeed {
-	switch {
-	case !p.Meta.KeepsUnconsumed() || !p.mayHaveReadLite(s.Group, parent):
-		return needsAll
-	case p.IsBound(s.Group, parent) && p.HasOnlyLiteClients(s.Group, parent):
-		return needsOnlyInParent
-	case !p.Meta.HasOffsets(s.Group, parent):
-		return needsStoredInLite
-	case s.CommitsIn(parent) || !p.Meta.Offsets.HasLite(s.Group, parent):
+	if !p.Meta.KeepsUnconsumed() {
 		return needsAll
 	}
-	return needsUnfinishedInLite
-}
-
-// mayHaveReadLite reports whether a group may have finished messages in the lite topics of a topic.
-func (p *Policy) mayHaveReadLite(group, parent string) bool {
-	return p.IsBound(group, parent) || p.Records(group).Of(parent).WasBound || p.Meta.Offsets.HasLite(group, parent)
+	switch p.Mode(s.Group, parent) {
+	case progress.ModeLite:
+		if p.HasOnlyLiteClients(s.Group, parent) {
+			return needsOnlyInParent
+		}
+		return needsStoredInLite
+	case progress.ModeBecomingLite:
+		return needsOnlyInParent
+	case progress.ModeFormerLite:
+		return needsStoredInLite
+	case progress.ModeOrdinary, progress.ModeBoundElsewhere, progress.ModeBoundOrdinary, progress.ModeMixed:
+		isStopped := !s.CommitsIn(parent)
+		if isStopped && p.Meta.Offsets.HasLite(s.Group, parent) {
+			return needsUnfinishedInLite
+		}
+	}
+	return needsAll
 }
 
 // narrowParent removes from the readers of a subscription, in place, what their group does not need.

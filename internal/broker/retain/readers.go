@@ -132,8 +132,9 @@ func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string, sca
 			add(q, r)
 		}
 		scanner.narrowParent(list[first:], s, record)
-		if names := liteQueues[record.Topic]; len(names) > 0 && p.coversLite(s.Group, record.Topic) {
-			r.repeated = !p.ReadsLite(s.Group, record.Topic)
+		// The mode is read after the backlog, or a takeover in between could leave the group without any reader.
+		if names := liteQueues[record.Topic]; len(names) > 0 && p.Mode(s.Group, record.Topic).CoversLite() {
+			r.repeated = !p.Mode(s.Group, record.Topic).ReadsLite()
 			readerOf := p.liteReaders(r, record.Topic)
 			for _, name := range names {
 				list = append(list, readerOf(name))

@@ -25,7 +25,7 @@ func (p *Policy) noteReadership(all readership, s progress.Scope) {
 		}
 		r := all[record.Topic]
 		r.subscribed = true
-		r.ownQueues = r.ownQueues || !p.IsBound(s.Group, record.Topic) || p.Meta.HasOffsets(s.Group, record.Topic)
+		r.ownQueues = r.ownQueues || p.Mode(s.Group, record.Topic) != progress.ModeLite
 		all[record.Topic] = r
 	}
 	for _, topic := range s.Topics {

@@ -180,7 +180,7 @@ func (e *Explainer) backlogHolders(readers []retain.KeptQueue) (list []holder) {
 		case retain.IsPlainLightQueue(r.Queue.Topic):
 		case r.SubscriptionExpired:
 			add(r, r.Lag, expiredBacklog)
-		case r.Listed && e.ReadsLite(r.Group, r.Queue.Topic):
+		case r.Listed && e.Mode(r.Group, r.Queue.Topic).ReadsLite():
 			add(r, r.Lag, parentBacklog)
 		default:
 			add(r, r.Lag-r.OverAge-r.ForLightQueues, plainBacklog)
