@@ -117,3 +117,64 @@ func resumeRetries(t *testing.T, liteTopic string, lightQueues ...string) {
 		}
 	})
 }
+
+// Sends may take the room that a discarded transaction had for its lite topic or light queues.
+func TestResumingBesideALaterBacklogStaysWithinTheLimit(t *testing.T) {
+	type shape struct {
+		transactions int
+		message      func(i int) pocketmq.Message
+		consumer     pocketmq.ConsumerConfig
+	}
+	eachInBubble(t, map[string]shape{
+		"lite topics": {
+			transactions: 300,
+			message:      func(i int) pocketmq.Message { return pocketmq.Message{LiteTopic: fmt.Sprint("user", i)} },
+			consumer:     pocketmq.ConsumerConfig{Subscriptions: all("T"), LiteTopics: true},
+		},
+		"light queues": {
+			transactions: 3,
+			message:      func(i int) pocketmq.Message { return pocketmq.Message{LightQueues: inboxNames(300*i, 300)} },
+			consumer:     pocketmq.ConsumerConfig{Subscriptions: all(inboxNames(0, 900)...), LightParent: "T"},
+		},
+	}, func(t *testing.T, s shape) {
+		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1}),
+			Timings: pocketmq.Timings{TransactionScan: time.Second, TransactionImmunity: time.Second}})
+		var recovered atomic.Bool
+		decide := func(context.Context) (pocketmq.TransactionState, error) {
+			if recovered.Load() {
+				return pocketmq.TransactionCommit, nil
+			}
+			return pocketmq.TransactionUnknown, nil
+		}
+		p := producer(t, r.c, pocketmq.ProducerConfig{Group: "shop", CompressOver: -1,
+			CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+				return decide(ctx)
+			}})
+		want := 0
+		for i := range s.transactions {
+			m := s.message(i)
+			m.Topic, m.Body = "T", []byte("x")
+			require.NoError(t, second(p.SendInTransaction(t.Context(), &m, decide)))
+			want += max(len(m.LightQueues), 1)
+		}
+		time.Sleep(time.Minute)
+		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "filler"}))
+		for second(p.Send(t.Context(), &pocketmq.Message{Topic: "filler", Body: make([]byte, 8<<10)})) == nil {
+			time.Sleep(100 * time.Millisecond)
+		}
+
+		recovered.Store(true)
+		var handled atomic.Int64
+		s.consumer.Group = "G"
+		s.consumer.Handler = pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
+			handled.Add(1)
+			return nil
+		})
+		consumer(t, r.c, s.consumer)
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic),
+			Handler: pocketmq.EachMessage(r.c.Admin().ResumeTransaction)})
+		for began := time.Now(); handled.Load() < int64(want); time.Sleep(time.Second) {
+			require.Less(t, time.Since(began), 30*time.Minute, "%d of %d are handled", handled.Load(), want)
+		}
+	})
+}
