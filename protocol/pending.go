@@ -41,6 +41,7 @@ type ListUnfinishedRequest struct {
 	Group, Topic string
 	QueueID      int
 	From         int64 // 0, or the previous page's Next
+	Max          int   // of the page; 0 = MaxBatchAcks. Earlier releases return a full page
 }
 
 func (*ListUnfinishedRequest) response(*ListUnfinishedResponse) {}

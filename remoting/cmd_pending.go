@@ -40,6 +40,7 @@ func pendingCommands() []codec {
 				b.text("topic", &q.Topic)
 				b.int("queueId", &q.QueueID)
 				b.long("from", &q.From, omitZero)
+				b.int("maxNum", &q.Max, omitZero)
 			},
 			func(b *binder, r *protocol.ListUnfinishedResponse) {
 				b.object(func(o object) {

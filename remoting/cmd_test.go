@@ -155,7 +155,7 @@ func examplesOf() []example {
 		exchange(protocol.ListLightQueuesRequest{After: "%LMQ%a"}, protocol.ListLightQueuesResponse{Topics: []string{"%LMQ%b"}, Next: "%LMQ%b"}),
 		exchange(protocol.DeleteDeadLettersRequest{Group: "G", QueueID: 1, Letters: []protocol.StoredLetter{{Offset: 2, Position: 9}}},
 			protocol.DeleteDeadLettersResponse{}),
-		exchange(protocol.ListUnfinishedRequest{Group: "G", Topic: "T", QueueID: 1, From: 2}, protocol.ListUnfinishedResponse{
+		exchange(protocol.ListUnfinishedRequest{Group: "G", Topic: "T", QueueID: 1, From: 2, Max: 3}, protocol.ListUnfinishedResponse{
 			End: 9, Popped: true, Messages: []protocol.UnfinishedMessage{{Offset: 3, Failures: 4, Due: at}}, Next: 5,
 		}),
 		exchange(protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: []byte(`{"code":215,"body":{"Topic":"T"}}`)}, protocol.DeferChangeResponse{}),

@@ -131,6 +131,10 @@ func (s *Service) describeStored(k Key, entries []entry) (map[int64]storedMessag
 // listUnfinished returns the state of a queue, unless the group reads its messages again.
 func (s *Service) listUnfinished(ctx context.Context, _ *node.Session, q *protocol.ListUnfinishedRequest) (*protocol.ListUnfinishedResponse, error) {
 	resp := &protocol.ListUnfinishedResponse{}
+	pageSize := protocol.MaxBatchAcks
+	if q.Max > 0 {
+		pageSize = min(q.Max, pageSize)
+	}
 	err := s.lockedQueue(ctx, Key{q.Group, q.Topic, q.QueueID}, func(lock) error {
 		committed, _ := s.Log.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID)
 		s.State.view(Key{q.Group, q.Topic, q.QueueID}, func(state *queue) {
@@ -140,7 +144,7 @@ func (s *Service) listUnfinished(ctx context.Context, _ *node.Session, q *protoc
 			resp.End, resp.Popped = state.next, state.owner() == ownedByPops
 			slot, _ := state.search(max(q.From, committed))
 			for _, e := range state.entries[slot:] {
-				if len(resp.Messages) == protocol.MaxBatchAcks {
+				if len(resp.Messages) == pageSize {
 					resp.Next = e.offset
 					break
 				}

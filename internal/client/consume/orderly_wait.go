@@ -37,7 +37,7 @@ func (pl *puller) inheritedWait(ctx context.Context, h *heldQueue, conn protocol
 	if err != nil || first.QueueOffset() != h.start || first.ReconsumeTimes() == 0 {
 		return time.Time{}, nil
 	}
-	list, err := protocol.Call(ctx, conn, &protocol.ListUnfinishedRequest{Group: pl.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID})
+	list, err := protocol.Call(ctx, conn, &protocol.ListUnfinishedRequest{Group: pl.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, Max: 1})
 	switch {
 	case client.ErrorCode(err) == protocol.RequestCodeNotSupported: // RocketMQ stores no windows
 	case err != nil:
