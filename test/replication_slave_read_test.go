@@ -422,3 +422,22 @@ func TestAMasterIsNotBehindWhatItHasWritten(t *testing.T) {
 		assert.EqualValues(t, 3, resp.NextBeginOffset)
 	})
 }
+
+// In memory, the slave's goroutine runs the master's handler.
+func TestKillingASlaveDoesNotWaitForTheDiskOfItsMaster(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(1, pocketmq.BrokerConfig{})})
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+		require.NoError(t, c.Admin().CreateSubscription(t.Context(), "g", "T"))
+		time.Sleep(time.Minute)
+		_, err := dialMember(t, c, "broker-a", 1).UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T", Offset: 2})
+		require.NoError(t, err)
+		require.NoError(t, c.SlowDisk("broker-a", 0, time.Minute))
+		time.Sleep(30 * time.Second) // the slave passes the commit on
+
+		began := time.Now()
+		require.NoError(t, c.Kill("broker-a", 1))
+		assert.Less(t, time.Since(began), time.Second)
+		require.NoError(t, c.SlowDisk("broker-a", 0, 0))
+	})
+}

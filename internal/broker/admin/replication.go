@@ -39,9 +39,9 @@ func (h *Handlers) readSnapshot(ctx context.Context, s *node.Session, q *protoco
 //
 // Differs: RocketMQ's slaves overwrite their own commits with the master's.
 func (h *Handlers) getAllConsumerOffset(
-	_ context.Context, _ *node.Session, q *protocol.GetAllConsumerOffsetRequest,
+	ctx context.Context, _ *node.Session, q *protocol.GetAllConsumerOffsetRequest,
 ) (*protocol.GetAllConsumerOffsetResponse, error) {
-	if err := h.Meta.MergeOffsets(q.Own, q.Epoch); err != nil {
+	if err := h.Meta.AcceptOffsets(ctx, q.Own, q.Epoch); err != nil {
 		return nil, err
 	}
 	if q.OnlyOwn {

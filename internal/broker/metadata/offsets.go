@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -132,6 +133,27 @@ func (m *Metadata) SaveLowered() (err error) {
 // MergeOffsets takes over offsets committed at a slave whose log has the given
 // epoch. They are saved before it returns, because the slave then forgets them.
 func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
+	return m.mergeOffsets(own, epoch, m.Offsets.Persist)
+}
+
+// AcceptOffsets merges the offsets of a slave's request, and stops waiting for their save when ctx ends. In
+// memory, the request runs on the slave's goroutine, so the slave could not stop while this disk is stalled.
+func (m *Metadata) AcceptOffsets(ctx context.Context, own []protocol.OwnOffset, epoch int64) error {
+	return m.mergeOffsets(own, epoch, func() error {
+		saved := make(chan error, 1)
+		m.env.Tasks.Go(func(context.Context) { saved <- m.Offsets.Persist() })
+		select {
+		case err := <-saved:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-m.env.Tasks.Context().Done(): // the task may not have started
+			return protocol.ErrClosed
+		}
+	})
+}
+
+func (m *Metadata) mergeOffsets(own []protocol.OwnOffset, epoch int64, save func() error) error {
 	if len(own) == 0 {
 		return nil
 	}
@@ -173,7 +195,7 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 	if len(merged) > 0 {
 		m.env.Log.Info("offsets merged from a slave", "offsets", len(merged))
 	}
-	if err := m.Offsets.Persist(); err != nil { // also those of an earlier request whose save failed
+	if err := save(); err != nil { // also those of an earlier request whose save failed
 		return protocol.Errorf(protocol.SystemError, "offsets of a slave are not saved: %v", err)
 	}
 	return nil
