@@ -2,7 +2,9 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"hash/crc32"
+	"hash/maphash"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,7 +23,11 @@ import (
 	"github.com/pocketmq/pocketmq/rebalance"
 )
 
-const stuckVariable = "POCKETMQ_TEST_STUCK"
+// These variables make the test binary a judge of one solution.
+const (
+	stuckVariable = "POCKETMQ_TEST_STUCK"
+	hashVariable  = "POCKETMQ_TEST_HASH" // "maphash" or "crc32"
+)
 
 func TestMain(m *testing.M) {
 	if os.Getenv(stuckVariable) != "" {
@@ -31,7 +37,28 @@ func TestMain(m *testing.M) {
 			return mq.TransactionUnknown, nil
 		}})
 	}
+	switch os.Getenv(hashVariable) {
+	case "maphash":
+		seed := maphash.MakeSeed()
+		judge.Main("x", rotating(func(id string) uint64 { return maphash.String(seed, id) }))
+	case "crc32":
+		judge.Main("x", rotating(func(id string) uint64 { return uint64(crc32.ChecksumIEEE([]byte(id))) }))
+	}
 	testenv.Main(m)
+}
+
+// rotating deals the queues in turn, from a member that a hash chooses. It prints, as a learner's code may.
+func rotating(hash func(string) uint64) judge.Solutions {
+	return judge.Solutions{Allocate: func(self string, qs queues, members []string) (own queues) {
+		fmt.Print(".")
+		first := int(hash(strings.Join(members, " ")) % uint64(len(members)))
+		for i, q := range qs {
+			if members[(first+i)%len(members)] == self {
+				own = append(own, q)
+			}
+		}
+		return own
+	}}
 }
 
 // verdict returns the exit code and the output, on one line.
@@ -312,6 +339,22 @@ func TestCodeThatStopsVirtualTimeIsReportedAndLeavesNoFiles(t *testing.T) {
 	if left, err := os.ReadDir(temp); os.PathSeparator == '/' { // Windows cannot delete an open file
 		assert.NoError(t, err)
 		assert.Empty(t, left)
+	}
+}
+
+func TestAllocateMustAgreeWithASecondProcess(t *testing.T) {
+	for hash, want := range map[string]string{
+		"maphash": `FAIL: For m\d+ among .* in a second process\. That breaks rule 3.* allocate -seed 2$`,
+		"crc32":   `This run keeps the rules`,
+	} {
+		t.Run(hash, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.Command(os.Args[0], "allocate", "-lang", "en", "-seed", "2")
+			cmd.Env = append(os.Environ(), hashVariable+"="+hash)
+			out, err := cmd.CombinedOutput()
+			assert.Equal(t, hash == "crc32", err == nil, "whether it passes")
+			assert.Regexp(t, want, strings.Join(strings.Fields(string(out)), " "))
+		})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,6 +23,7 @@ const (
 	rule2     = `yours \(breaks [^)]*2`
 	rule3     = `yours \(breaks [^)]*3`
 	remembers = `FAIL: For .* allocate first returned`
+	differs   = `FAIL: For .* in a second process`
 	panics    = `FAIL: Your \w+ panics`
 	costly    = `FAIL: You keep the rules`
 	harmless  = `PASS`
@@ -61,6 +63,9 @@ func mutants() []mutant {
 		m("allocate", "rounds down", panics, limit, "len(queues) / len(members)"),
 		m("allocate", "keeps the largest group", remembers, "func weight", "var largest int\nfunc weight",
 			"limit :=", "largest = max(largest, len(members)); limit :=", "q.QueueID, member", "q.QueueID+largest, member"),
+		m("allocate", "seeds its hash", differs, `"crypto/sha256"`, `"encoding/binary"; "hash/maphash"`,
+			"func weight", "var seed = maphash.MakeSeed()\nfunc weight",
+			"sha256.Sum256(", "binary.BigEndian.AppendUint64(nil, maphash.Bytes(seed, ", "member))", "member)))"),
 		m("allocate", "hashes the size", costly,
 			"weight(q, a), weight(q, b)", "weight(q, fmt.Sprint(a, len(members))), weight(q, fmt.Sprint(b, len(members)))"),
 		m("allocate", "takes the lowest hash", harmless, "MaxFunc", "MinFunc"),
@@ -101,9 +106,12 @@ func mutants() []mutant {
 
 		m("check", "reads the clock last", rule1, "case expired", "case expired || time.Since(m.BornTime) "+timeout),
 		m("check", "expires a second early", rule1, timeout, timeout+" - time.Second"),
+		m("check", "counts checks", rule1, `"time"`, "", "func check", "var misses = map[string]int{}\nfunc check",
+			"expired := time.Since(m.BornTime) "+timeout, "", "case expired", "case func() bool { misses[m.MsgID]++; return misses[m.MsgID] >= 3 }()"),
 		m("check", "inverts the timeout", rule1, timeout, "< judge.TransactionTimeout"),
 		m("check", "ignores the error", rule1, "case err != nil", "case false"),
 		m("check", "ignores a late error", rule1, "case err != nil", "case err != nil && time.Since(m.BornTime) < 6*time.Minute"),
+		m("check", "ignores the last error", rule1, "case err != nil", "case err != nil && time.Since(m.BornTime) < 389*time.Second"),
 		m("check", "commits after an error", rule1, unknown, "TransactionCommit, nil"),
 		m("check", "rolls back after an error", rule1, unknown, "TransactionRollback, nil"),
 		m("check", "prefers the timeout", rule1, "case committed", "case committed && !expired"),
@@ -111,6 +119,7 @@ func mutants() []mutant {
 		m("check", "never rolls back", rule2, "TransactionRollback", "TransactionUnknown"),
 		m("check", "never commits", rule2, "TransactionCommit", "TransactionUnknown"),
 		m("check", "expires too late", rule2, timeout, "> 7*time.Minute + 2*time.Second"),
+		m("check", "leaves no time for the response", rule2, timeout, "> 7*time.Minute"),
 		m("check", "expires a minute late", harmless, timeout, timeout+" + time.Minute"),
 
 		m("route", "moves during the last message", rule1, waits, "old.Consumed < last.Next"),
@@ -142,7 +151,7 @@ func (m mutant) source(t *testing.T, suffix int) (file, field string) {
 		"allocate": "Allocate: allocate", "pick": "NewPicker: newPicker", "charge": "NewBiller: newBiller",
 		"check": "Check: check", "route": "NewRouter: newRouter",
 	}
-	names := regexp.MustCompile(`\b(allocate|weight|picker|newPicker|slow|isolation|biller|newBiller|check|router|newRouter)\b`)
+	names := regexp.MustCompile(`\b(allocate|weight|seed|misses|picker|newPicker|slow|isolation|biller|newBiller|check|router|newRouter)\b`)
 	unique := fmt.Sprint("${1}", suffix)
 	return names.ReplaceAllString(file, unique), names.ReplaceAllString(fields[m.exercise], unique)
 }
@@ -200,7 +209,7 @@ func TestEachMutantAppliesToItsSolution(t *testing.T) {
 	}
 }
 
-// The fixed scenarios alone must expose a broken rule. A score needs the default seeds.
+// The fixed scenarios alone must expose a broken rule. A score needs the default seeds, and a second process needs Main.
 func TestEachHarmfulMutantFailsWhateverTheSeed(t *testing.T) {
 	if !testenv.Long() {
 		t.Skip("builds and judges every mutant: set POCKETMQ_LONG")
@@ -210,7 +219,7 @@ func TestEachHarmfulMutantFailsWhateverTheSeed(t *testing.T) {
 		t.Run(m.exercise+" "+m.name, func(t *testing.T) {
 			t.Parallel()
 			scenarios := "-fixed"
-			if m.verdict == costly || m.verdict == harmless {
+			if slices.Contains([]string{costly, harmless, differs}, m.verdict) {
 				scenarios = "-seeds=5"
 			}
 			cmd := exec.Command(program, m.exercise, scenarios, "-lang=en")

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
@@ -19,6 +20,10 @@ const (
 	oneOwner rule = iota + 1
 	evenShare
 )
+
+const queuesPerBroker = 12
+
+type allocateFunc = func(self string, queues []pocketmq.MessageQueue, members []string) []pocketmq.MessageQueue
 
 func allocateExercise(s Solutions) exercise {
 	e := exercise{
@@ -39,6 +44,9 @@ func allocateExercise(s Solutions) exercise {
 		fixed:  1,
 		draw:   func(results []result, _ i18n.Catalog) *walk.Chart { return results[0].chart },
 		yours:  func(r *run) error { return playAllocate(r, s.Allocate) },
+		inSecondProcess: func(t *testing.T, seed uint64, args []string) (*finding, error) {
+			return compareProcesses(t, seed, args, s.Allocate)
+		},
 	}
 	for _, s := range []rebalance.Strategy{rebalance.Averagely, rebalance.AveragelyByCircle, rebalance.ConsistentHash(rebalance.DefaultVirtualNodes),
 		rebalance.Sticky} {
@@ -55,12 +63,16 @@ func allocateExercise(s Solutions) exercise {
 // allocation is a solution as a rebalance.Strategy, which checks each result.
 type allocation struct {
 	*run
-	allocate func(string, []pocketmq.MessageQueue, []string) []pocketmq.MessageQueue
+	allocate allocateFunc
 
 	turn    chan struct{} // one call at a time; guards the fields below
 	queues  []pocketmq.MessageQueue
 	results map[string][]pocketmq.MessageQueue // by arguments
 	lists   [][]string                         // of members, in the order of their first use
+}
+
+func newAllocation(r *run, allocate allocateFunc) *allocation {
+	return &allocation{run: r, allocate: allocate, turn: make(chan struct{}, 1), results: make(map[string][]pocketmq.MessageQueue)}
 }
 
 func (*allocation) Name() string { return "YOURS" }
@@ -93,13 +105,13 @@ func (a *allocation) Allocate(_, self string, queues []pocketmq.MessageQueue, me
 	return own, a.ctx.Err()
 }
 
-func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []string) []pocketmq.MessageQueue) error {
-	const perBroker, changes, fewest, most = 12, 10, 4, 8
-	a := &allocation{run: r, allocate: allocate, turn: make(chan struct{}, 1), results: make(map[string][]pocketmq.MessageQueue)}
+func playAllocate(r *run, allocate allocateFunc) error {
+	const changes, fewest, most = 10, 4, 8
+	a := newAllocation(r, allocate)
 	if r.fixed != seeded {
-		return a.everySize(perBroker)
+		return a.everySize()
 	}
-	c, err := r.cluster(perBroker, pocketmq.Timings{}, "broker-a", "broker-b")
+	c, err := r.cluster(queuesPerBroker, pocketmq.Timings{}, "broker-a", "broker-b")
 	if err != nil {
 		return err
 	}
@@ -176,17 +188,29 @@ func playAllocate(r *run, allocate func(string, []pocketmq.MessageQueue, []strin
 	return err
 }
 
-// everySize checks the rules from one member up to more members than queues.
-func (a *allocation) everySize(perBroker int) error {
-	var queues []pocketmq.MessageQueue
+func allQueues() (queues []pocketmq.MessageQueue) {
 	for _, broker := range []string{"broker-a", "broker-b"} {
-		for id := range perBroker {
+		for id := range queuesPerBroker {
 			queues = append(queues, pocketmq.MessageQueue{Topic: topic, BrokerName: broker, QueueID: id})
 		}
 	}
+	return queues
+}
+
+// memberLists returns consumer groups from one member up to more members than queues.
+func memberLists() (lists [][]string) {
 	var members []string
-	for len(members) <= len(queues) {
-		members = append(members, fmt.Sprintf("127.0.0.1@m%02d", len(members)+1))
+	for i := range len(allQueues()) + 1 {
+		members = append(members, fmt.Sprintf("127.0.0.1@m%02d", i+1))
+		lists = append(lists, slices.Clone(members))
+	}
+	return lists
+}
+
+// everySize checks the rules for each of memberLists.
+func (a *allocation) everySize() error {
+	queues := allQueues()
+	for _, members := range memberLists() {
 		shares := make(map[string][]pocketmq.MessageQueue)
 		for _, self := range members {
 			own, err := a.Allocate(group, self, queues, members)

@@ -17,6 +17,9 @@ const (
 	decideWithin  = 8 * time.Minute
 	longestOutage = 5 * time.Minute
 	slowResponse  = 5 * time.Second
+	// latestOutage is the latest start of an outage. After its end there is time for a check with slowCalls slow responses.
+	latestOutage = 90 * time.Second
+	slowCalls    = 4
 )
 
 // The rules of the exercise.
@@ -30,9 +33,11 @@ func checkExercise(s Solutions) exercise {
 		name:  "check",
 		title: i18n.T("Respond to transaction checks after a producer's crash"),
 		goal: i18n.T("A producer prepares a message, stores the order m.Keys[0] in its database, and crashes before it tells the broker the outcome. " +
-			"The broker then calls check at a restarted producer, once a minute, until it returns TransactionCommit or TransactionRollback. " +
-			"TransactionUnknown or an error leaves it open. The database may still commit an order until judge.TransactionTimeout (3 min) after " +
-			"m.BornTime, and may be unavailable for up to 5 min. Its response may take 5 s. time.Now returns the cluster's time."),
+			"The broker then calls check at a restarted producer until it returns TransactionCommit or TransactionRollback. " +
+			"TransactionUnknown or an error leaves it open. Checks can come at any time: the first within 2 min, and then at least one a minute. " +
+			"The database may still commit an order until judge.TransactionTimeout (3 min) after m.BornTime. " +
+			"It may have one outage of up to 5 min, which begins within 90 s after m.BornTime. " +
+			"Its response may take 5 s. time.Now returns the cluster's time."),
 		rules: []i18n.Text{
 			i18n.T("Consumers get a message if and only if the database commits its order."),
 			i18n.T("Every transaction is decided within 8 min."),
@@ -46,36 +51,54 @@ func checkExercise(s Solutions) exercise {
 	}
 }
 
+// scenario is the input of a run.
+type scenario struct {
+	plans      []plan        // in the order of their beginnings
+	checkEvery time.Duration // also the age at the first check; 0 is the default of a minute
+}
+
 // plan is what happens to one order. The times after begins count from there.
 type plan struct {
 	begins             time.Duration
 	commits            time.Duration
 	downFrom, downTill time.Duration // the database is unavailable
-	latency            time.Duration // of the response that the commit overtakes
+	latency            time.Duration // of a response that does not find the order
 }
 
-// hardTransactions returns the plans of each fixed scenario. Brokers check at whole minutes.
-func hardTransactions() [][]plan {
-	const moment = 100 * time.Millisecond
-	const lateOutage = decideWithin - time.Minute - longestOutage // leaves one check
-	return [][]plan{
-		{
+// hardTransactions returns the fixed scenarios. By default, brokers check at whole minutes.
+func hardTransactions() []scenario {
+	const (
+		moment    = 100 * time.Millisecond
+		outageEnd = latestOutage + longestOutage
+		// An order that begins then is checked just before latestOutage and outageEnd.
+		beforeOutage = time.Minute - latestOutage%time.Minute + moment
+	)
+	return []scenario{
+		// The number of checks says nothing about the age.
+		{checkEvery: 6 * time.Second, plans: []plan{
+			{begins: moment, commits: TransactionTimeout - moment/2},
+			{begins: time.Second, commits: never},
+		}},
+		{plans: []plan{
 			{begins: moment, commits: TransactionTimeout - moment/2}, // just after a check
 			{begins: time.Second, commits: 0, downTill: longestOutage},
 			{begins: 2 * time.Second, commits: never, downTill: longestOutage},
-			{begins: 3 * time.Second, commits: lateOutage - moment, downFrom: lateOutage, downTill: lateOutage + longestOutage},
+			{begins: beforeOutage, commits: latestOutage - moment/2, downFrom: latestOutage, downTill: outageEnd},
 			{begins: time.Minute - moment, commits: never}, // has the earliest last check
-		},
-		// Alone, because its check would delay the others.
-		{{begins: moment, commits: TransactionTimeout - moment/2, latency: slowResponse}},
+		}},
+		// These three are alone, because their checks would delay the others. The last has the latest outage that the task allows.
+		{plans: []plan{{begins: moment, commits: TransactionTimeout - moment/2, latency: slowResponse}}},
+		{plans: []plan{{begins: moment, commits: never, latency: slowResponse}}},
+		{plans: []plan{{begins: beforeOutage, commits: never, downFrom: latestOutage, downTill: outageEnd, latency: slowResponse}}},
 	}
 }
 
-// transactions returns the plans of a run, in the order of their beginnings.
-func transactions(r *run) (plans []plan) {
+// transactions returns the scenario of a run.
+func transactions(r *run) scenario {
 	if r.fixed != seeded {
 		return hardTransactions()[r.fixed-1]
 	}
+	var plans []plan
 	for _, commits := range []time.Duration{0, r.between(70*time.Second, 170*time.Second), never} {
 		for _, outage := range []time.Duration{0, 0, r.between(250*time.Second, longestOutage)} {
 			plans = append(plans, plan{commits: commits, downTill: outage})
@@ -86,7 +109,7 @@ func transactions(r *run) (plans []plan) {
 	for i := 1; i < len(plans); i++ {
 		plans[i].begins = plans[i-1].begins + r.between(time.Second, 9*time.Second)
 	}
-	return plans
+	return scenario{plans: plans}
 }
 
 // transaction is one order.
@@ -111,8 +134,8 @@ func (t *transaction) Committed(order string) (bool, error) {
 		return false, errDatabase
 	}
 	committed := age >= t.commits
-	isOvertaken := !committed && age+t.latency >= t.commits
-	if isOvertaken {
+	isSlow := !committed && t.latency > 0
+	if isSlow {
 		t.tell(t.order, i18n.T("db.Committed does not find the order. Its response takes %s.", walk.Seconds(t.latency)))
 		t.sleep(t.latency)
 	}
@@ -126,7 +149,7 @@ func (t *transaction) check(solution func(Orders, *pocketmq.MessageExt) (pocketm
 	var state pocketmq.TransactionState
 	var err error
 	switch {
-	case !t.callWithin(t.latency+instant, t.order, "check", func() { state, err = solution(t, m) }):
+	case !t.callWithin(slowCalls*t.latency+instant, t.order, "check", func() { state, err = solution(t, m) }):
 	case err != nil || state == pocketmq.TransactionUnknown:
 		t.tell(t.order, i18n.T("Your check leaves it open."))
 	case state != pocketmq.TransactionCommit && state != pocketmq.TransactionRollback:
@@ -156,13 +179,18 @@ func (t *transaction) begin(c *pocketmq.Cluster, cfg pocketmq.ProducerConfig) er
 }
 
 func playCheck(r *run, solution func(Orders, *pocketmq.MessageExt) (pocketmq.TransactionState, error)) error {
-	c, err := r.cluster(1, pocketmq.Timings{}, "broker-a")
+	s := transactions(r)
+	broker := pocketmq.BrokerGroup{Name: "broker-a"}
+	if s.checkEvery > 0 {
+		broker.Config.TransactionMaxChecks = 2 * int(decideWithin/s.checkEvery) // so that it discards nothing
+	}
+	c, err := r.clusterOf(1, pocketmq.Timings{TransactionScan: s.checkEvery, TransactionImmunity: s.checkEvery}, broker)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	var all []*transaction
-	for i, p := range transactions(r) {
+	for i, p := range s.plans {
 		all = append(all, &transaction{run: r, order: fmt.Sprint("order-", i+1), born: time.Now().Add(p.begins), plan: p})
 	}
 	of := func(m *pocketmq.MessageExt) *transaction {
@@ -210,7 +238,7 @@ func (t *transaction) judge() {
 	defer t.mu.Unlock()
 	switch {
 	case !t.decided:
-		t.fail(decidedInTime, t.order, i18n.T("%s is still open after 8 min. After 15 checks the broker would discard it.", t.order))
+		t.fail(decidedInTime, t.order, i18n.T("%s is still open after 8 min. By default, a broker discards it after 15 checks.", t.order))
 	case t.arrived && t.commits == never:
 		t.fail(followsDatabase, t.order, i18n.T("A consumer got the message of %s, which the database never committed.", t.order))
 	case !t.arrived && t.commits != never:

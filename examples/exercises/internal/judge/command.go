@@ -23,10 +23,17 @@ var chinese []byte
 const passed, failed, misused = 0, 1, 2
 
 // Main is Run as the whole process. synctest needs a test, so it starts one.
+// Unlike Run, it also compares the results of allocate with those of a second process.
 func Main(dir string, s Solutions) {
 	args := os.Args[1:]
 	os.Args = os.Args[:1] // package testing parses them
 	testing.Main(func(_, _ string) (bool, error) { return true, nil }, []testing.InternalTest{{Name: "judge", F: func(t *testing.T) {
+		if path := os.Getenv(sharesVariable); path != "" {
+			if err := writeShares(t, path, s.Allocate); err != nil {
+				t.Fatal(err)
+			}
+			os.Exit(passed)
+		}
 		temp, err := os.MkdirTemp("", "pocketmq-judge-") // a solution that hangs leaves its cluster's files
 		if err == nil {
 			err = errors.Join(os.Setenv("TMPDIR", temp), os.Setenv("TMP", temp))
@@ -34,7 +41,8 @@ func Main(dir string, s Solutions) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		code := Run(t, dir, s, args, os.Stdout)
+		c := &command{out: os.Stdout, dir: dir, args: args, isProcess: true}
+		code := c.run(t, s)
 		_ = os.RemoveAll(temp) // the verdict stands
 		os.Exit(code)
 	}}}, nil, nil)
@@ -46,6 +54,9 @@ type command struct {
 	dir     string // of the solutions
 	catalog i18n.Catalog
 
+	args      []string
+	isProcess bool // starting the program again with args calls Main with the same solutions
+
 	name, lang, svg string
 	seed            uint64
 	seeds           int
@@ -54,8 +65,13 @@ type command struct {
 
 // Run judges the solution that args name, and returns the exit code. dir is the directory of the solutions' files.
 func Run(t *testing.T, dir string, s Solutions, args []string, out io.Writer) int {
-	c, all := &command{out: out, dir: dir}, exercises(s)
-	err := c.parse(args)
+	c := &command{out: out, dir: dir, args: args}
+	return c.run(t, s)
+}
+
+func (c *command) run(t *testing.T, s Solutions) int {
+	all := exercises(s)
+	err := c.parse(c.args)
 	i := slices.IndexFunc(all, func(e exercise) bool { return e.name == c.name })
 	switch {
 	case errors.Is(err, flag.ErrHelp) || err == nil && c.name == "":
@@ -72,7 +88,7 @@ func Run(t *testing.T, dir string, s Solutions, args []string, out io.Writer) in
 			return code
 		}
 	}
-	fmt.Fprintf(out, "exercises: %v; -h lists the exercises and flags\n", err)
+	fmt.Fprintf(c.out, "exercises: %v; -h lists the exercises and flags\n", err)
 	return misused
 }
 
@@ -172,6 +188,10 @@ func (c *command) judge(t *testing.T, e exercise) (int, error) {
 		}
 	}
 	yours, err := entry{name: i18n.T("yours").In(c.catalog), play: e.yours}.judge(t, seeds, e.fixed)
+	needsSecondProcess := c.isProcess && e.inSecondProcess != nil
+	if err == nil && yours.broken == nil && needsSecondProcess {
+		yours.broken, err = e.inSecondProcess(t, seeds[0], c.args)
+	}
 	if err == nil && !yours.broken.isFatal() {
 		err = c.compare(t, e, yours, seeds)
 	}

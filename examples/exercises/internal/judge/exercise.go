@@ -24,6 +24,9 @@ type exercise struct {
 	yours   func(*run) error
 	builtIn []entry
 	draw    func([]result, i18n.Catalog) *walk.Chart // from one seed of yours and builtIn; nil = it has no chart
+
+	// inSecondProcess starts the program with args, and compares the solution's results. It may be nil.
+	inSecondProcess func(t *testing.T, seed uint64, args []string) (*finding, error)
 }
 
 // rule is the number of one of exercise.rules, from 1.

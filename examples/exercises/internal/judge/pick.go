@@ -70,9 +70,10 @@ func pickExercise(s Solutions) exercise {
 		}})
 	}
 	add("off", fault.Config{}, i18n.T("no fault tolerance, so only a retry skips a broker"))
-	add("V5", fault.V5(), i18n.T("RocketMQ 5's preset avoids a slow broker for 2 s, and a failing one for 10 s"))
+	add("V5", fault.V5(), i18n.T("RocketMQ 5's preset, and the recommended one. It avoids a slow broker for 2 s, and a failing one for 10 s"))
 	add("V4", fault.V4(), i18n.T("RocketMQ 4's preset avoids either for 30 s"))
-	add("Breaker", fault.Breaker(), i18n.T("avoids either for 1 min, but only one broker at a time"))
+	add("Breaker", fault.Breaker(), i18n.T("avoids either for 1 min, but only one broker at a time. "+
+		"It is better than V5 if the healthy brokers cannot take all sends. Here they can"))
 	return e
 }
 

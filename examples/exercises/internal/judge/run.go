@@ -70,6 +70,7 @@ type result struct {
 	chart  *walk.Chart
 	sender walk.Sender // its part of a chart of several runs
 	faults []walk.Period
+	shares []share // of fixedShares
 }
 
 // seeded is the run.fixed of a scenario that depends on its seed.
@@ -145,10 +146,16 @@ func (r *run) outcome() result {
 
 // cluster starts one with a single topic, which has the given number of queues on each broker.
 func (r *run) cluster(queues int, timings pocketmq.Timings, brokers ...string) (*pocketmq.Cluster, error) {
-	cfg := pocketmq.ClusterConfig{Topics: map[string]int{topic: queues}, Timings: timings, OnEvent: r.log.Record}
+	var groups []pocketmq.BrokerGroup
 	for _, name := range brokers {
-		cfg.Groups = append(cfg.Groups, pocketmq.BrokerGroup{Name: name})
+		groups = append(groups, pocketmq.BrokerGroup{Name: name})
 	}
+	return r.clusterOf(queues, timings, groups...)
+}
+
+// clusterOf is cluster for brokers with settings.
+func (r *run) clusterOf(queues int, timings pocketmq.Timings, groups ...pocketmq.BrokerGroup) (*pocketmq.Cluster, error) {
+	cfg := pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{topic: queues}, Timings: timings, OnEvent: r.log.Record}
 	return pocketmq.StartCluster(r.ctx, cfg)
 }
 
