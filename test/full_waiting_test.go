@@ -126,7 +126,7 @@ func TestAMessageThatNoLiteConsumerGetsKeepsOnlyItself(t *testing.T) {
 	})
 }
 
-// The formula is that of docs/retention.md, "A full broker".
+// The formula is that of docs/reference/retention.md, "Sizing a limit".
 func TestABatchOfTheAdvisedSizeLeavesRoomWhileItsRetriesWait(t *testing.T) {
 	eachInBubble(t, map[string]int{"3 groups": 3, "8 groups": 8}, func(t *testing.T, groups int) {
 		const extraBytes = 500
