@@ -76,7 +76,7 @@
 //
 // With Dir and Durable, an acknowledged message survives a power failure, and stays until it is
 // consumed. Without Durable, messages are deleted after 72 h even if they are unconsumed. Without
-// Dir, Close deletes all data.
+// Dir, Close deletes all data. Put Dir on a local disk, not on a network file system.
 //
 // MaxBytes limits the disk use: near it, a durable cluster refuses sends with [ErrDiskFull].
 // [Cluster.Backup] copies a running cluster. A [Table] is a key-value store on a topic.
@@ -95,6 +95,9 @@
 //
 // Match errors with errors.Is and this package's sentinels, such as [ErrDiskFull]. An error from a
 // server also wraps an [*Error].
+//
+// Later versions keep the exported names and open the stored data. Only the texts of errors and
+// logs are not stable.
 //
 // To wire servers and clients without a Cluster, use [NewNameServer], [NewBroker], [NewProducer] and
 // [NewConsumer]. A constructor validates its config and starts nothing. Start returns when the

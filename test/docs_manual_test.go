@@ -1,6 +1,7 @@
 package pocketmq_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"go/ast"
@@ -137,18 +138,22 @@ func isGuide(name string) bool {
 
 func TestDocsStayShort(t *testing.T) {
 	const maxGuideWords = 2500
+	longer := map[string]int{"docs/troubleshooting.md": 2800} // a reader needs one of its entries
 	for name, page := range markdownPages(t) {
 		if isGuide(name) {
-			assert.LessOrEqual(t, len(strings.Fields(page)), maxGuideWords, "%s: move its rare cases to the reference or to a comment", name)
+			assert.LessOrEqual(t, len(strings.Fields(page)), cmp.Or(longer[name], maxGuideWords), "%s: move its rare cases to the reference or to a comment", name)
 		}
 	}
 }
 
 func TestDocsIndexLinksToEveryPage(t *testing.T) {
 	pages := markdownPages(t)
+	_, lists, _ := strings.Cut(pages["docs/README.md"], "\n## Guide\n")
 	for name := range pages {
-		if dir := path.Dir(name); (dir == "docs" || dir == "docs/reference") && name != "docs/README.md" {
-			assert.True(t, strings.Contains(pages["docs/README.md"], "]("+strings.TrimPrefix(name, "docs/")+")"), name)
+		dir, link := path.Dir(name), "]("+strings.TrimPrefix(name, "docs/")+")"
+		isListed := dir == "docs" || dir == "docs/reference" || name == "docs/internals/README.md"
+		if isListed && name != "docs/README.md" {
+			assert.True(t, strings.Contains(lists, link), name)
 		}
 	}
 }
