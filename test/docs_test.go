@@ -190,18 +190,20 @@ func TestDocsGiveEveryDefaultTiming(t *testing.T) {
 func TestDocsTroubleshootingIsTested(t *testing.T) {
 	page, err := os.ReadFile(troublePage)
 	require.NoError(t, err)
-	source, err := os.ReadFile("docs_troubleshooting_test.go")
-	require.NoError(t, err)
-	file, err := parser.ParseFile(token.NewFileSet(), "docs_troubleshooting_test.go", source, 0)
-	require.NoError(t, err)
 	lines := make(map[string][]string) // of each test, by the entry that it reproduces
-	for _, d := range file.Decls {
-		if f, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(f.Name.Name, "TestTrouble") {
-			text := string(source[f.Pos()-file.FileStart : f.End()-file.FileStart])
-			entry := regexp.MustCompile(`(?:inTrouble\(t, |title = )"(.+)"`).FindStringSubmatch(text)
-			require.NotNil(t, entry, "%s names its entry", f.Name.Name)
-			for line := range strings.Lines(text) {
-				lines[entry[1]] = append(lines[entry[1]], strings.TrimSpace(line))
+	for _, name := range []string{"docs_troubleshooting_test.go", "docs_troubleshooting_embedded_test.go", "../examples/jobs/troubleshooting_test.go"} {
+		source, err := os.ReadFile(name)
+		require.NoError(t, err)
+		file, err := parser.ParseFile(token.NewFileSet(), name, source, 0)
+		require.NoError(t, err)
+		for _, d := range file.Decls {
+			if f, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(f.Name.Name, "TestTrouble") {
+				text := string(source[f.Pos()-file.FileStart : f.End()-file.FileStart])
+				entry := regexp.MustCompile(`(?:inTrouble\(t, |title = )"(.+)"`).FindStringSubmatch(text)
+				require.NotNil(t, entry, "%s names its entry", f.Name.Name)
+				for line := range strings.Lines(text) {
+					lines[entry[1]] = append(lines[entry[1]], strings.TrimSpace(line))
+				}
 			}
 		}
 	}
