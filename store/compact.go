@@ -17,6 +17,9 @@ import (
 // compaction finds the latest record of each key, and appends copies of those up to some position. It then appends a
 // sweep, which removes all other records up to there. Both are log entries, so replay and replicas reach the same
 // queue without knowing any key. Copies without a sweep change nothing for readers.
+//
+// The sweep counts the copies, and a slave that has fewer serves no pull below the sweep's offset. A compaction starts
+// a new log file, and new extent and index files once those have rollBlocks, so that its copies keep no old file.
 
 // Limits of one append of copies.
 const (

@@ -14,6 +14,8 @@ import (
 
 // Carrying writes the copies and sweeps of a compaction, but keeps a queue's records from an
 // offset on instead of the latest one of each key. A sweep without copies expires records.
+//
+// An offset reset can make a master keep records that a slave has deleted. The slave gets them back with the next copies.
 
 const (
 	// maxCarried limits the survivors of carried queues, which take 32 bytes each in memory and

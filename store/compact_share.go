@@ -8,7 +8,7 @@ import (
 )
 
 // The queues of a message share its record, and they share its copy. A step of Store.Carry therefore
-// writes a record once, however many queues need it.
+// writes a record once, however many queues need it. Only a compacted queue shares no copy.
 
 // sharers has the light queues that still need a copy of a record, by its position.
 type sharers map[int64][]*consumequeue.Queue

@@ -2,6 +2,8 @@ package store
 
 // Freeing disk space needs space: for commitlog/first, and for the owner's records and files that release messages.
 // The file "reserve" holds it. Only commitlog/first may use its own part, so a deletion needs no free byte.
+// The other part serves requests that give up a backlog and their replication, the release of POP's pin, small steps
+// of Store.Carry, a slave's tables, and the closing of an expired last file.
 
 const (
 	reserveName = "reserve"

@@ -217,7 +217,8 @@ func (d *dispatcher) dispatchRecord(e commitlog.Entry) error {
 	return nil
 }
 
-// replayedQueue returns the queue for a replayed record of the given offset.
+// replayedQueue returns the queue for a replayed record of the given offset. If a salvage has lost the record of a
+// topic's deletion, only a later message at offset 0 reveals the deletion. Without one, the old queues return.
 func (d *dispatcher) replayedQueue(key consumequeue.Key, offset int64) *consumequeue.Queue {
 	q := d.queues.Ensure(key.Topic, key.ID)
 	if offset == 0 && d.replayed.gone > 0 && d.endsBefore(q, d.replayed.gone) {

@@ -154,6 +154,7 @@ func isResponse(err error) bool {
 }
 
 // isRefusal reports whether a handler has refused a request for its content, so that a repetition would fail too.
+// The broker logs and drops such a change.
 func isRefusal(err error) bool {
 	return isResponse(err) && !errors.Is(err, protocol.ErrNotMaster) && !errors.Is(err, protocol.ErrDiskFull) && slices.Contains([]protocol.Code{
 		protocol.SystemError, protocol.InvalidParameter, protocol.IllegalOperation, protocol.NoPermission, protocol.TopicNotExist,
@@ -161,6 +162,8 @@ func isRefusal(err error) bool {
 	}, protocol.AsError(err).Code)
 }
 
+// apply checks the signature of a change, and applies it. It refuses a change of a topic or consumer group that was
+// made before the broker first started from a backup, unless it has Change.BeforeFirstStart, as in a restored Cluster.
 func (s *Service) apply(ctx context.Context, key string, c brokerlist.Change, later []brokerlist.Change) error {
 	request, err := c.Request()
 	if err != nil {

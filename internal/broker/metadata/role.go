@@ -73,7 +73,8 @@ func (m *Metadata) Lead(epoch int64) {
 func (m *Metadata) Promote(epoch int64, lost TableSet) error {
 	st, now := m.storage.Store(), time.Now()
 	// Without a copy from the last master, the table may have changes that the log has lost. Earlier
-	// releases log a topic after its messages.
+	// releases log a topic after its messages. Every queue with messages then becomes readable. That can
+	// include removed queues, which get no new messages.
 	mayLag := lost&TopicTable != 0 || m.topicsAt.Load() == 0 || m.Topics.Revision()>>statefile.EpochShift == 0
 	m.ClampOffsets()
 	m.Begin(epoch, m.Interrupted(lost))

@@ -172,7 +172,7 @@ type ackID struct {
 }
 
 // recentAcks is a ring of hashed ackIDs. It lets a client repeat a request whose response
-// was lost.
+// was lost. Any other receipt without an entry is refused, because its message may have become a dead letter.
 type recentAcks struct {
 	mu   sync.Mutex // guards the rest; a leaf
 	ids  []uint64

@@ -411,7 +411,8 @@ func (s *Service) reread(k Key, e entry) (message.View, error) {
 	return got.Records[0], nil
 }
 
-// postponed returns an entry that is tried again later. No receipt is valid for it.
+// postponed returns an entry that is tried again later. No receipt is valid for it. Later messages
+// pass it, except in an ordered pop.
 func (s *Service) postponed(k Key, e entry, now int64, cause error) entry {
 	s.Log.Env.Log.Warn("a popped message is postponed", "group", k.Group, "topic", k.Topic, "queue", k.Queue, "offset", e.offset, "err", cause)
 	e.popTime, e.deadline = e.popTime+1, now+retryUnreadable.Milliseconds()

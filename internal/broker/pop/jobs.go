@@ -94,6 +94,7 @@ func (s *Service) GiveUp(ctx context.Context, k Key, offset int64) error {
 
 // finishUnpopped finishes a message from start.next on. Each message before it gets an expired entry
 // without a delivery. Every prefix of the changes is consistent, because a crash may keep only the first.
+// Pops prefetch nothing until those entries are delivered.
 func (s *Service) finishUnpopped(start change, offset, now int64) error {
 	if passed := offset - start.next; passed > maxPassed {
 		return protocol.Errorf(protocol.RequestCodeNotSupported,
