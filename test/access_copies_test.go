@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // defaultsCluster has accounts that list no group. None but root may use the topic "salaries".
@@ -31,11 +32,11 @@ func defaultsCluster(t *testing.T, over pocketmq.Transport) *pocketmq.Cluster {
 		{AccessKey: "auditor", Groups: perms{"pay*": acl.Sub}, Topics: perms{message.TraceTopic: acl.Sub}},
 	}
 	for i := range accounts {
-		accounts[i].SecretKey = keyOf(accounts[i].AccessKey).SecretKey
+		accounts[i].SecretKey = rig.KeyOf(accounts[i].AccessKey).SecretKey
 	}
-	return run(t, pocketmq.ClusterConfig{
+	return rig.Run(t, pocketmq.ClusterConfig{
 		Transport: over, ACL: &acl.Config{Accounts: accounts}, Topics: map[string]int{"orders": 1, "salaries": 1},
-		Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1}),
+		Groups: rig.Pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1}),
 	})
 }
 
@@ -44,17 +45,17 @@ func alwaysFail(context.Context, []*pocketmq.MessageExt) error { return errors.N
 // spreadSecret leaves a copy or a trace of a message of "salaries" in every place that can hold
 // one. Each contains "secret". It returns the topics among those places.
 func spreadSecret(t *testing.T, c *pocketmq.Cluster) []string {
-	ctx, root := t.Context(), keyOf("root")
+	ctx, root := t.Context(), rig.KeyOf("root")
 	secret := func(m pocketmq.Message) *pocketmq.Message {
 		m.Topic, m.Body, m.Keys = "salaries", []byte("secret"), []string{"secret"}
 		return &m
 	}
 	undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
-	p := producer(t, c, pocketmq.ProducerConfig{Credentials: root, CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: root, CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 		return undecided(ctx)
 	}})
-	consumer(t, c, pocketmq.ConsumerConfig{Credentials: root, Group: "payroll", Subscriptions: all("salaries"), MaxReconsume: 1, Handler: alwaysFail})
-	consumer(t, c, pocketmq.ConsumerConfig{Credentials: root, Group: "secret", Subscriptions: all("salaries"), Pop: true, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Credentials: root, Group: "payroll", Subscriptions: rig.All("salaries"), MaxReconsume: 1, Handler: alwaysFail})
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Credentials: root, Group: "secret", Subscriptions: rig.All("salaries"), Pop: true, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 		_, _ = p.Reply(ctx, msgs[0], &pocketmq.Message{Body: []byte("secret"), Keys: []string{"secret"}}) // only one is a request
 		return nil
 	}})
@@ -71,7 +72,7 @@ func spreadSecret(t *testing.T, c *pocketmq.Cluster) []string {
 }
 
 func TestAccessDefaultsOpenNoCopyOfADeniedTopic(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := defaultsCluster(t, over), t.Context()
 		topics := spreadSecret(t, c)
 		reads := func(topic, group string) []protocol.Request {
@@ -83,7 +84,7 @@ func TestAccessDefaultsOpenNoCopyOfADeniedTopic(t *testing.T) {
 			}
 		}
 		leaks := func(resp any) bool { return bytes.Contains(fmt.Appendf(nil, "%s", resp), []byte("secret")) }
-		root := sessionAs(t, c, keyOf("root"))
+		root := sessionAs(t, c, rig.KeyOf("root"))
 		for _, topic := range topics {
 			resp, err := root.Handle(ctx, reads(topic, "root")[0])
 			require.NoError(t, err, topic)
@@ -98,7 +99,7 @@ func TestAccessDefaultsOpenNoCopyOfADeniedTopic(t *testing.T) {
 		require.Greater(t, len(positions), len(topics))
 
 		for _, account := range []string{"sample", "open", "wildcards", "device"} {
-			conn := sessionAs(t, c, keyOf(account))
+			conn := sessionAs(t, c, rig.KeyOf(account))
 			requests := []protocol.Request{&protocol.SendMessageRequest{Topic: "%DLQ%payroll", Body: []byte("x")}}
 			if account == "open" || account == "wildcards" { // they have an entry that denies the topic
 				requests = append(requests, &protocol.SendMessageRequest{
@@ -120,7 +121,7 @@ func TestAccessDefaultsOpenNoCopyOfADeniedTopic(t *testing.T) {
 			}
 		}
 
-		auditor := sessionAs(t, c, keyOf("auditor"))
+		auditor := sessionAs(t, c, rig.KeyOf("auditor"))
 		for _, topic := range []string{"%RETRY%payroll", "%DLQ%payroll", message.TraceTopic} {
 			resp, err := auditor.Handle(ctx, reads(topic, "payroll")[0])
 			require.NoError(t, err, topic)
@@ -132,19 +133,19 @@ func TestAccessDefaultsOpenNoCopyOfADeniedTopic(t *testing.T) {
 }
 
 func TestAccessDefaultsSufficeForRetriesRepliesAndTraces(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := defaultsCluster(t, over), t.Context()
 		ways := map[string]pocketmq.ConsumerConfig{
 			"push": {}, "orderly": {Orderly: true}, "pop": {Pop: true},
-			"light":  {Credentials: keyOf("open"), Subscriptions: all("%LMQ%box"), LightParent: "orders"},
-			"device": {Credentials: keyOf("device"), Subscriptions: all("%LMQ%box"), LightParent: "orders"},
+			"light":  {Credentials: rig.KeyOf("open"), Subscriptions: rig.All("%LMQ%box"), LightParent: "orders"},
+			"device": {Credentials: rig.KeyOf("device"), Subscriptions: rig.All("%LMQ%box"), LightParent: "orders"},
 		}
 		for group, cfg := range ways {
 			if cfg.Subscriptions == nil {
-				cfg.Credentials, cfg.Subscriptions = keyOf("sample"), all("orders")
+				cfg.Credentials, cfg.Subscriptions = rig.KeyOf("sample"), rig.All("orders")
 			}
 			cfg.Group, cfg.MaxReconsume, cfg.Handler = group, 2, alwaysFail
-			consumer(t, c, cfg)
+			rig.Consumer(t, c, cfg)
 		}
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Body: []byte("x"), LightQueues: []string{"%LMQ%box"}})
 		time.Sleep(time.Minute)
@@ -152,57 +153,57 @@ func TestAccessDefaultsSufficeForRetriesRepliesAndTraces(t *testing.T) {
 			assert.Len(t, mqtest.DeadLetters(t, c, group), 1, group)
 		}
 
-		plain := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("open")})
+		plain := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("open")})
 		tracer, err := msgtrace.New(plain, msgtrace.Config{})
 		require.NoError(t, err)
 		defer tracer.Shutdown(ctx)
 		var request *pocketmq.MessageExt
-		consumer(t, c, pocketmq.ConsumerConfig{Credentials: keyOf("open"), Group: "server", Subscriptions: all("orders"), From: pocketmq.FromEnd,
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Credentials: rig.KeyOf("open"), Group: "server", Subscriptions: rig.All("orders"), From: pocketmq.FromEnd,
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 				request = msgs[0]
 				_, err := plain.Reply(ctx, request, &pocketmq.Message{Body: []byte("answer")})
 				return err
 			}})
-		traced := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("open"), Interceptors: []pocketmq.SendInterceptor{tracer.Send}})
-		_, err = traced.Request(ctx, text("orders", "?"))
+		traced := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("open"), Interceptors: []pocketmq.SendInterceptor{tracer.Send}})
+		_, err = traced.Request(ctx, rig.Text("orders", "?"))
 		require.NoError(t, err)
 		mqtest.WaitMessages(t, c, message.TraceTopic, 1)
 
 		props := map[string]string{message.PropMsgType: "reply", message.PropReplyToClient: request.Property(message.PropReplyToClient)}
-		_, err = sessionAs(t, c, keyOf("sample")).Handle(ctx, &protocol.SendReplyRequest{Message: protocol.SendMessageRequest{Topic: "orders", Properties: message.EncodeProperties(props)}})
+		_, err = sessionAs(t, c, rig.KeyOf("sample")).Handle(ctx, &protocol.SendReplyRequest{Message: protocol.SendMessageRequest{Topic: "orders", Properties: message.EncodeProperties(props)}})
 		assert.ErrorContains(t, err, `lacks PUB on topic "DefaultCluster_REPLY_TOPIC"`)
 	})
 }
 
 func TestAccessRetryOfARevokedTopicBlocksNoOthers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := defaultsCluster(t, pocketmq.InMemory())
-		cfg := pocketmq.ConsumerConfig{Credentials: keyOf("root"), Group: "G", Subscriptions: all("salaries"), MaxReconsume: 2, Handler: alwaysFail}
-		co := consumer(t, c, cfg)
-		mqtest.Publish(t, c, text("salaries", "old"))
+		cfg := pocketmq.ConsumerConfig{Credentials: rig.KeyOf("root"), Group: "G", Subscriptions: rig.All("salaries"), MaxReconsume: 2, Handler: alwaysFail}
+		co := rig.Consumer(t, c, cfg)
+		mqtest.Publish(t, c, rig.Text("salaries", "old"))
 		time.Sleep(time.Second)
 		require.NoError(t, co.Close())
-		cfg.Credentials, cfg.Subscriptions = keyOf("sample"), all("orders")
-		consumer(t, c, cfg)
-		mqtest.Publish(t, c, text("orders", "new"))
+		cfg.Credentials, cfg.Subscriptions = rig.KeyOf("sample"), rig.All("orders")
+		rig.Consumer(t, c, cfg)
+		mqtest.Publish(t, c, rig.Text("orders", "new"))
 		time.Sleep(2 * time.Minute)
 		assert.Len(t, mqtest.DeadLetters(t, c, "G"), 2)
 	})
 }
 
 func TestAccessDenialHoldsForAMemberAndForARetryWithoutItsNamespace(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := defaultsCluster(t, pocketmq.InMemory())
 		for group, origin := range map[string]string{"G": "salaries", "dev%G": "bonus"} {
-			_, err := sessionAs(t, c, keyOf("root")).Handle(t.Context(), &protocol.SendMessageRequest{
+			_, err := sessionAs(t, c, rig.KeyOf("root")).Handle(t.Context(), &protocol.SendMessageRequest{
 				Topic: message.RetryTopic(group), Body: []byte("x"), Properties: message.EncodeProperties(map[string]string{message.PropRetryTopic: origin}),
 			})
 			require.NoError(t, err)
-			var in inbox
-			consumer(t, c, pocketmq.ConsumerConfig{Credentials: keyOf("open"), Group: group, Subscriptions: all("orders"), From: pocketmq.FromFirstOffset, Handler: in.handler("")})
+			var in rig.Inbox
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Credentials: rig.KeyOf("open"), Group: group, Subscriptions: rig.All("orders"), From: pocketmq.FromFirstOffset, Handler: in.Handler("")})
 			time.Sleep(time.Minute)
 			assert.Len(t, mqtest.Messages(t, c, message.RetryTopic(group)), 1)
-			assert.Empty(t, in.bodies(), group)
+			assert.Empty(t, in.Bodies(), group)
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // durableShop is shop with Durable. The account "reader" also has the group "audit".
@@ -27,13 +28,13 @@ func durableShop(t *testing.T, change func(*pocketmq.ClusterConfig)) *pocketmq.C
 	if change != nil {
 		change(&cfg)
 	}
-	return run(t, cfg)
+	return rig.Run(t, cfg)
 }
 
 // consumeBriefly runs a consumer of the topic "orders" for a second, and returns the error of its start.
 func consumeBriefly(t *testing.T, c *pocketmq.Cluster, account string, cfg pocketmq.ConsumerConfig) error {
-	cfg.Credentials = keyOf(account)
-	cfg.Subscriptions = all("orders")
+	cfg.Credentials = rig.KeyOf(account)
+	cfg.Subscriptions = rig.All("orders")
 	cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return nil }
 	co, err := c.StartConsumer(t.Context(), cfg)
 	if err != nil {
@@ -45,12 +46,12 @@ func consumeBriefly(t *testing.T, c *pocketmq.Cluster, account string, cfg pocke
 }
 
 func sendOrdinaryOrder(t *testing.T, c *pocketmq.Cluster) error {
-	return second(producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("writer")}).Send(t.Context(), text("orders", "x")))
+	return rig.ErrorOf(rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("writer")}).Send(t.Context(), rig.Text("orders", "x")))
 }
 
 func TestAccessAReaderCannotMakeSendsNeedALiteTopic(t *testing.T) {
 	lite := pocketmq.ConsumerConfig{Group: "billing", LiteTopics: true}
-	eachInBubble(t, map[string]func(*testing.T, *pocketmq.Cluster) error{
+	rig.EachInBubble(t, map[string]func(*testing.T, *pocketmq.Cluster) error{
 		"a new group": func(t *testing.T, c *pocketmq.Cluster) error {
 			err := consumeBriefly(t, c, "reader", lite)
 			subscriptions, listErr := c.Admin().Subscriptions(t.Context(), "")
@@ -63,9 +64,9 @@ func TestAccessAReaderCannotMakeSendsNeedALiteTopic(t *testing.T) {
 			return consumeBriefly(t, c, "reader", lite)
 		},
 		"beside its broadcasting consumer": func(t *testing.T, c *pocketmq.Cluster) error {
-			var got inbox
-			other := consumer(t, c, pocketmq.ConsumerConfig{
-				Credentials: keyOf("reader"), Group: "audit", Model: pocketmq.Broadcasting, Subscriptions: all("orders"), Handler: got.handler(""),
+			var got rig.Inbox
+			other := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Credentials: rig.KeyOf("reader"), Group: "audit", Model: pocketmq.Broadcasting, Subscriptions: rig.All("orders"), Handler: got.Handler(""),
 			})
 			defer func() { require.NoError(t, other.Close()) }()
 			return consumeBriefly(t, c, "reader", lite)
@@ -87,11 +88,11 @@ func TestAccessAReaderCannotMakeSendsNeedALiteTopic(t *testing.T) {
 		"an update of its own group": func(t *testing.T, c *pocketmq.Cluster) error {
 			eve := createEve(t, c, allowing("Topic:orders", "Sub"), allowing("Group:billing", "All"))
 			config := protocol.GroupConfig{Name: "billing", Attributes: map[string]string{"+lite.bind.topic": "orders"}}
-			return second(sessionAs(t, c, eve).Handle(t.Context(), &protocol.UpdateGroupRequest{Config: config}))
+			return rig.ErrorOf(sessionAs(t, c, eve).Handle(t.Context(), &protocol.UpdateGroupRequest{Config: config}))
 		},
 		"the gRPC endpoint, which signs for runtime accounts as an admin": func(t *testing.T, c *pocketmq.Cluster) error {
 			sync := &protocol.SyncLiteRequest{Group: "billing", Topic: "orders", ClientID: "sdk", Replace: true, ForReader: true}
-			return second(sessionAs(t, c, c.Credentials()).Handle(t.Context(), sync))
+			return rig.ErrorOf(sessionAs(t, c, c.Credentials()).Handle(t.Context(), sync))
 		},
 	}, func(t *testing.T, bind func(*testing.T, *pocketmq.Cluster) error) {
 		c := durableShop(t, nil)
@@ -113,7 +114,7 @@ func TestAccessAllowsTheOtherBindings(t *testing.T) {
 			require.NoError(t, a.UpdateGroup(t.Context(), group, pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "orders", Wildcard: true}}))
 		}
 	}
-	eachInBubble(t, map[string]scenario{
+	rig.EachInBubble(t, map[string]scenario{
 		"an admin":               {account: "root"},
 		"a sender":               {account: "app"},
 		"without access control": {account: "reader", config: func(cfg *pocketmq.ClusterConfig) { cfg.ACL = nil }},
@@ -137,36 +138,36 @@ func TestAccessAllowsTheOtherBindings(t *testing.T) {
 }
 
 func TestAccessAFullBrokerNamesTheHolderOnlyToAdmins(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		const holder = "messages of topic T for consumer group accountants"
-		var log lockedBuffer
-		r := newRemedyRig(t, map[string][]string{"accountants": {"T"}}, func(cfg *pocketmq.ClusterConfig) {
+		var log rig.LockedBuffer
+		r := rig.NewRemedyBroker(t, map[string][]string{"accountants": {"T"}}, func(cfg *pocketmq.ClusterConfig) {
 			cfg.Transport = over
 			cfg.ACL = shopACL()
 			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			cfg.Topics["orders"] = 1
 		})
 		send := func(key acl.Credentials, bytes int) error {
-			p := producer(t, r.c, pocketmq.ProducerConfig{Credentials: key, CompressOver: -1})
-			return second(p.Send(t.Context(), &pocketmq.Message{Topic: "orders", Body: make([]byte, bytes)}))
+			p := rig.Producer(t, r.Cluster, pocketmq.ProducerConfig{Credentials: key, CompressOver: -1})
+			return rig.ErrorOf(p.Send(t.Context(), &pocketmq.Message{Topic: "orders", Body: make([]byte, bytes)}))
 		}
-		assert.Contains(t, remarkOf(t, send(keyOf("writer"), 2<<20)), "send less at once", "waiting would not help")
-		assert.Contains(t, remarkOf(t, r.fill()), holder)
+		assert.Contains(t, rig.RemarkOf(t, send(rig.KeyOf("writer"), 2<<20)), "send less at once", "waiting would not help")
+		assert.Contains(t, rig.RemarkOf(t, r.Fill()), holder)
 		assert.Contains(t, log.String(), holder)
 
-		for _, key := range []acl.Credentials{keyOf("writer"), createEve(t, r.c, allowing("Topic:orders", "Pub"))} {
+		for _, key := range []acl.Credentials{rig.KeyOf("writer"), createEve(t, r.Cluster, allowing("Topic:orders", "Pub"))} {
 			err := send(key, 64<<10)
-			assert.Equal(t, "the broker is full: try again later, or have an admin read the cause in its log or status", remarkOf(t, err))
+			assert.Equal(t, "the broker is full: try again later, or have an admin read the cause in its log or status", rig.RemarkOf(t, err))
 		}
 	})
 }
 
 func TestAccessAGroupReadsAndResendsItsDeadLetters(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := shop(t, over), t.Context()
 		giveUp := func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(assert.AnError) }
 		for _, group := range []string{"billing", "hr"} {
-			consumer(t, c, pocketmq.ConsumerConfig{Credentials: keyOf("root"), Group: group, Subscriptions: all("orders"), Handler: giveUp})
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Credentials: rig.KeyOf("root"), Group: group, Subscriptions: rig.All("orders"), Handler: giveUp})
 		}
 		require.NoError(t, sendOrdinaryOrder(t, c))
 		require.NoError(t, c.WaitConsumed(ctx, "billing"))
@@ -179,39 +180,39 @@ func TestAccessAGroupReadsAndResendsItsDeadLetters(t *testing.T) {
 			return a
 		}
 
-		for _, key := range []acl.Credentials{keyOf("reader"), createEve(t, c, allowing("Topic:orders", "Sub"), allowing("Group:billing", "Sub"))} {
+		for _, key := range []acl.Credentials{rig.KeyOf("reader"), createEve(t, c, allowing("Topic:orders", "Sub"), allowing("Group:billing", "Sub"))} {
 			a := adminAs(key)
 			letters, err := a.DeadLetters(ctx, "billing", pocketmq.Query{})
 			require.NoError(t, err)
 			require.NotEmpty(t, letters)
-			assert.NoError(t, second(a.MessageAt(ctx, letters[0].Queue, 0)))
+			assert.NoError(t, rig.ErrorOf(a.MessageAt(ctx, letters[0].Queue, 0)))
 			resent, err := a.ResendDeadLetters(ctx, "billing", nil)
 			assert.NoError(t, err)
 			assert.Len(t, resent, 1)
 
-			assert.ErrorIs(t, second(a.DeadLetters(ctx, "hr", pocketmq.Query{})), pocketmq.ErrAccessDenied)
+			assert.ErrorIs(t, rig.ErrorOf(a.DeadLetters(ctx, "hr", pocketmq.Query{})), pocketmq.ErrAccessDenied)
 			for _, pull := range []*protocol.PullMessageRequest{
 				{Group: message.ToolsGroup, Topic: message.DLQTopic("hr")},
 				{Group: message.ToolsGroup, Topic: message.DLQTopic("billing"), Commit: true, CommitOffset: 1},
 				{Group: message.ToolsGroup, Topic: "orders"},
 				{Group: "hr", Topic: message.DLQTopic("billing")},
 			} {
-				assert.ErrorIs(t, second(sessionAs(t, c, key).Handle(ctx, pull)), pocketmq.ErrAccessDenied, "%+v", pull)
+				assert.ErrorIs(t, rig.ErrorOf(sessionAs(t, c, key).Handle(ctx, pull)), pocketmq.ErrAccessDenied, "%+v", pull)
 			}
 		}
-		assert.ErrorIs(t, second(adminAs(keyOf("app")).DeadLetters(ctx, "billing", pocketmq.Query{})), pocketmq.ErrAccessDenied, "a default does not suffice")
+		assert.ErrorIs(t, rig.ErrorOf(adminAs(rig.KeyOf("app")).DeadLetters(ctx, "billing", pocketmq.Query{})), pocketmq.ErrAccessDenied, "a default does not suffice")
 		assert.Len(t, mqtest.DeadLetters(t, c, "hr"), 1)
 	})
 }
 
 func TestAMemberCannotBeginALineOfAnAdminsError(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
 		member := &protocol.HeartbeatRequest{ClientID: "a\nb", Consumers: []protocol.ConsumerData{{Group: "billing"}}}
 		conn, err := c.Transport().DialBroker(t.Context(), protocol.Dial{Addr: c.Broker("broker-a", 0).Addr(), Peer: protocol.AsPeer(failingMember{})})
 		require.NoError(t, err)
 		defer func() { assert.NoError(t, conn.Close()) }()
-		require.NoError(t, second(protocol.FromBrokerConn(conn).Handle(t.Context(), member)))
+		require.NoError(t, rig.ErrorOf(protocol.FromBrokerConn(conn).Handle(t.Context(), member)))
 
 		_, err = c.Admin().Group(t.Context(), "billing")
 		require.ErrorContains(t, err, `member "a\nb": `)

@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func denying(resource string, actions ...string) pocketmq.Permission {
@@ -21,13 +22,13 @@ func denying(resource string, actions ...string) pocketmq.Permission {
 
 // createEve creates a runtime account.
 func createEve(t *testing.T, c *pocketmq.Cluster, permissions ...pocketmq.Permission) acl.Credentials {
-	require.NoError(t, c.Admin().CreateAccount(t.Context(), pocketmq.AccountConfig{Name: "eve", SecretKey: keyOf("eve").SecretKey}))
+	require.NoError(t, c.Admin().CreateAccount(t.Context(), pocketmq.AccountConfig{Name: "eve", SecretKey: rig.KeyOf("eve").SecretKey}))
 	require.NoError(t, c.Admin().SetPermissions(t.Context(), "eve", permissions...))
-	return keyOf("eve")
+	return rig.KeyOf("eve")
 }
 
 func TestAccessChecksEveryResourceOfARequest(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := shop(t, over), t.Context()
 		group := func(name string, attributes ...string) protocol.GroupConfig {
 			g := protocol.DefaultGroupConfig(name)
@@ -36,7 +37,7 @@ func TestAccessChecksEveryResourceOfARequest(t *testing.T) {
 			}
 			return g
 		}
-		root := sessionAs(t, c, keyOf("root"))
+		root := sessionAs(t, c, rig.KeyOf("root"))
 		eve := sessionAs(t, c, createEve(t, c, allowing("*", "All"), denying("Topic:salaries", "All"), denying("Topic:%RETRY%of-salaries", "Delete")))
 		for _, topic := range []string{"orders", "salaries"} {
 			bound, queue := "of-"+topic, "%LMQ%$"+topic+"$a"
@@ -77,11 +78,11 @@ func TestAccessChecksEveryResourceOfARequest(t *testing.T) {
 }
 
 func TestAccessDeniedCreationKeepsTheOrderOfATopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, ctx := shop(t, pocketmq.InMemory()), t.Context()
 		ordered := func() []bool {
 			time.Sleep(time.Minute)
-			config, err := protocol.Call(ctx, sessionAs(t, c, keyOf("root")), &protocol.GetTopicConfigRequest{Topic: "T"})
+			config, err := protocol.Call(ctx, sessionAs(t, c, rig.KeyOf("root")), &protocol.GetTopicConfigRequest{Topic: "T"})
 			require.NoError(t, err)
 			route, err := c.Admin().Route(ctx, "T")
 			require.NoError(t, err)
@@ -103,12 +104,12 @@ func TestAccessDeniedCreationKeepsTheOrderOfATopic(t *testing.T) {
 }
 
 func TestAccessDenialByNameWinsOverTheEntriesForItsCopies(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := defaultsCluster(t, over), t.Context()
 		spreadSecret(t, c)
 		eve := sessionAs(t, c, createEve(t, c, allowing("Group:pay*", "Sub"), allowing("Topic:"+message.DiscardedTransactionTopic, "Sub"),
 			denying("Topic:salaries", "Sub")))
-		root := sessionAs(t, c, keyOf("root"))
+		root := sessionAs(t, c, rig.KeyOf("root"))
 		for _, topic := range []string{"%RETRY%payroll", "%DLQ%payroll", message.DiscardedTransactionTopic} {
 			pull := &protocol.PullMessageRequest{Group: "pay2", Topic: topic, MaxMessages: 1, HasExpression: true, Expression: "*"}
 			pop := &protocol.PopMessageRequest{Group: "pay2", Topic: topic, MaxMessages: 1, Invisible: time.Hour}
@@ -141,14 +142,14 @@ func (p replyThief) Handle(_ context.Context, q protocol.Request) (any, error) {
 }
 
 func TestAccessRepliesGoOnlyToTheAccountOfTheRequest(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := shop(t, over, groups("broker-a", "broker-b")...), t.Context()
-		requester := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("writer")})
-		replier, thief := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("root")}), replyThief{make(chan struct{}, 16)}
-		consumer(t, c, pocketmq.ConsumerConfig{Credentials: keyOf("reader"), Group: "billing", Subscriptions: all("orders"),
+		requester := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("writer")})
+		replier, thief := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("root")}), replyThief{make(chan struct{}, 16)}
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Credentials: rig.KeyOf("reader"), Group: "billing", Subscriptions: rig.All("orders"),
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 				for b := range c.Brokers() {
-					conn, err := over.DialBroker(ctx, protocol.Dial{Node: "thief", Addr: b.Addr(), Credentials: keyOf("nobody"), Peer: protocol.AsPeer(thief)})
+					conn, err := over.DialBroker(ctx, protocol.Dial{Node: "thief", Addr: b.Addr(), Credentials: rig.KeyOf("nobody"), Peer: protocol.AsPeer(thief)})
 					require.NoError(t, err)
 					defer conn.Close()
 					_, err = conn.Heartbeat(ctx, &protocol.HeartbeatRequest{ClientID: msgs[0].Property(message.PropReplyToClient), Producers: []string{"P"}})
@@ -160,9 +161,9 @@ func TestAccessRepliesGoOnlyToTheAccountOfTheRequest(t *testing.T) {
 				_, _ = replier.Reply(ctx, msgs[0], &pocketmq.Message{Body: []byte("secret")}) // the requester may have left
 				return nil
 			}})
-		_, err := requester.Request(ctx, text("orders", "stay"))
+		_, err := requester.Request(ctx, rig.Text("orders", "stay"))
 		assert.NoError(t, err)
-		_, _ = requester.Request(ctx, text("orders", "leave"))
+		_, _ = requester.Request(ctx, rig.Text("orders", "leave"))
 		mqtest.WaitConsumed(t, c, "billing")
 		assert.Empty(t, thief.replies)
 	})

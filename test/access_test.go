@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -24,10 +23,8 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
-
-// keyOf returns the credentials of an account of shopACL.
-func keyOf(account string) acl.Credentials { return acl.NewCredentials(account, "s3cr3t-of-"+account) }
 
 // shopACL has an account for each role. None but root may use the topic "salaries".
 func shopACL() *acl.Config {
@@ -41,13 +38,13 @@ func shopACL() *acl.Config {
 		{AccessKey: "app", DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub, Topics: perms{"salaries": acl.Deny}, Groups: perms{"hr": acl.Deny}},
 	}
 	for i := range accounts {
-		accounts[i].SecretKey = keyOf(accounts[i].AccessKey).SecretKey
+		accounts[i].SecretKey = rig.KeyOf(accounts[i].AccessKey).SecretKey
 	}
 	return &acl.Config{Accounts: accounts}
 }
 
 func shop(t *testing.T, over pocketmq.Transport, brokers ...pocketmq.BrokerGroup) *pocketmq.Cluster {
-	return run(t, pocketmq.ClusterConfig{Transport: over, ACL: shopACL(), Groups: brokers, Topics: map[string]int{"orders": 1, "salaries": 1}})
+	return rig.Run(t, pocketmq.ClusterConfig{Transport: over, ACL: shopACL(), Groups: brokers, Topics: map[string]int{"orders": 1, "salaries": 1}})
 }
 
 // sessionAs opens a session with the first broker.
@@ -65,7 +62,7 @@ func positionOf(t *testing.T, sent *pocketmq.SendResult) int64 {
 }
 
 func TestAccessDenialsAreImmediateAndNameWhatIsMissing(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx, start := shop(t, over, groups("broker-a", "broker-b")...), t.Context(), time.Now()
 		wrong := acl.NewCredentials("writer", "guess")
 		for _, tc := range []struct {
@@ -74,13 +71,13 @@ func TestAccessDenialsAreImmediateAndNameWhatIsMissing(t *testing.T) {
 		}{
 			{acl.Credentials{}, "orders", `an unsigned request lacks PUB on topic "orders"`},
 			{wrong, "orders", `account "writer" is unknown or its secret key is wrong, so it lacks PUB on topic "orders"`},
-			{keyOf("stranger"), "orders", `account "stranger" is unknown or its secret key is wrong`},
-			{keyOf("reader"), "orders", `account "reader" lacks PUB on topic "orders"`},
-			{keyOf("app"), "salaries", `account "app" lacks PUB on topic "salaries"`},
-			{keyOf("writer"), "absent", `account "writer" lacks PUB or SUB on topic "absent"`},
+			{rig.KeyOf("stranger"), "orders", `account "stranger" is unknown or its secret key is wrong`},
+			{rig.KeyOf("reader"), "orders", `account "reader" lacks PUB on topic "orders"`},
+			{rig.KeyOf("app"), "salaries", `account "app" lacks PUB on topic "salaries"`},
+			{rig.KeyOf("writer"), "absent", `account "writer" lacks PUB or SUB on topic "absent"`},
 			{wrong, "new-1", `secret key is wrong`},
 		} {
-			_, err := producer(t, c, pocketmq.ProducerConfig{Credentials: tc.key}).Send(ctx, text(tc.topic, "x"))
+			_, err := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: tc.key}).Send(ctx, rig.Text(tc.topic, "x"))
 			require.ErrorIs(t, err, pocketmq.ErrAccessDenied)
 			assert.ErrorIs(t, err, pocketmq.ErrNoPermission)
 			assert.ErrorContains(t, err, tc.want)
@@ -89,18 +86,18 @@ func TestAccessDenialsAreImmediateAndNameWhatIsMissing(t *testing.T) {
 		assert.Empty(t, mqtest.Messages(t, c, "orders"))
 		_, err := c.Admin().Route(ctx, "absent")
 		assert.ErrorIs(t, err, pocketmq.ErrNoRoute, "a denied send creates no topic")
-		_, err = producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("writer")}).Send(ctx, text("new-1", "x"))
+		_, err = rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("writer")}).Send(ctx, rig.Text("new-1", "x"))
 		assert.NoError(t, err, "an allowed one does")
 		assert.Less(t, time.Since(start), time.Second)
 	})
 }
 
 func TestAccessDeniedConsumersReportIt(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, start := shop(t, over), time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		var got inbox
+		var got rig.Inbox
 		for _, tc := range []struct {
 			key          acl.Credentials
 			group, topic string
@@ -108,60 +105,60 @@ func TestAccessDeniedConsumersReportIt(t *testing.T) {
 			{acl.Credentials{}, "billing", "orders"},
 			{acl.NewCredentials("reader", "guess"), "billing", "orders"},
 			{acl.NewCredentials("reader", "guess"), "billing", "absent"},
-			{keyOf("reader"), "hr", "orders"},
-			{keyOf("reader"), "billing", "salaries"},
-			{keyOf("reader"), "billing", "absent"},
+			{rig.KeyOf("reader"), "hr", "orders"},
+			{rig.KeyOf("reader"), "billing", "salaries"},
+			{rig.KeyOf("reader"), "billing", "absent"},
 		} {
 			for kind, cfg := range map[string]pocketmq.ConsumerConfig{
 				"push": {}, "orderly": {Orderly: true}, "pop": {Pop: true}, "assigned by the broker": {BrokerAssignment: true},
 				"broadcast": {Model: pocketmq.Broadcasting, From: pocketmq.FromFirstOffset},
 			} {
-				cfg.Credentials, cfg.Group, cfg.Subscriptions, cfg.Handler = tc.key, tc.group, all(tc.topic), got.handler("")
+				cfg.Credentials, cfg.Group, cfg.Subscriptions, cfg.Handler = tc.key, tc.group, rig.All(tc.topic), got.Handler("")
 				_, err := c.StartConsumer(ctx, cfg)
 				assert.ErrorIs(t, err, pocketmq.ErrAccessDenied, "%s consumer, %+v", kind, tc)
 			}
-			_, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Credentials: tc.key, Group: tc.group, Subscriptions: all(tc.topic)})
+			_, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Credentials: tc.key, Group: tc.group, Subscriptions: rig.All(tc.topic)})
 			assert.ErrorIs(t, err, pocketmq.ErrAccessDenied, "pull consumer, %+v", tc)
-			_, err = c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Credentials: tc.key, Group: tc.group, Subscriptions: all(tc.topic)})
+			_, err = c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Credentials: tc.key, Group: tc.group, Subscriptions: rig.All(tc.topic)})
 			assert.ErrorIs(t, err, pocketmq.ErrAccessDenied, "simple consumer, %+v", tc)
 			pull, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Credentials: tc.key, Group: tc.group})
 			require.NoError(t, err)
-			assert.ErrorIs(t, pull.Assign(ctx, queue(tc.topic, "broker-a", 0)), pocketmq.ErrAccessDenied, "assign, %+v", tc)
+			assert.ErrorIs(t, pull.Assign(ctx, rig.Queue(tc.topic, "broker-a", 0)), pocketmq.ErrAccessDenied, "assign, %+v", tc)
 			assert.NoError(t, pull.Close())
 		}
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "prices", ReadQueues: 1, Compacted: true}))
-		_, err := c.StartTable(ctx, pocketmq.TableConfig{Topic: "prices", Credentials: keyOf("reader")})
+		_, err := c.StartTable(ctx, pocketmq.TableConfig{Topic: "prices", Credentials: rig.KeyOf("reader")})
 		assert.ErrorIs(t, err, pocketmq.ErrAccessDenied, "table")
 		_, err = c.Admin().Route(ctx, "%RETRY%hr")
 		assert.ErrorIs(t, err, pocketmq.ErrNoRoute, "a denied heartbeat creates no group")
 		assert.Less(t, time.Since(start), time.Second)
 
-		co := consumer(t, c, pocketmq.ConsumerConfig{Credentials: keyOf("reader"), Group: "billing", Subscriptions: all("orders"), Handler: got.handler("")})
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Credentials: rig.KeyOf("reader"), Group: "billing", Subscriptions: rig.All("orders"), Handler: got.Handler("")})
 		assert.ErrorIs(t, co.Subscribe(ctx, "salaries", pocketmq.Filter{}), pocketmq.ErrAccessDenied)
 		time.Sleep(5 * time.Minute) // a broker expires a member whose heartbeats it denies
-		mqtest.Publish(t, c, text("orders", "still"))
+		mqtest.Publish(t, c, rig.Text("orders", "still"))
 		time.Sleep(time.Second)
-		assert.Equal(t, []string{"still"}, got.bodies(), "a denied subscription does not disturb the others")
+		assert.Equal(t, []string{"still"}, got.Bodies(), "a denied subscription does not disturb the others")
 	})
 }
 
 func TestAccessLeastPrivilegeSufficesForEveryWayToConsume(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := shop(t, over)
-		p := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("writer")})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("writer")})
 		for i, cfg := range []pocketmq.ConsumerConfig{
 			{}, {Orderly: true}, {Pop: true},
-			{Group: "billing", Credentials: keyOf("reader"), Subscriptions: map[string]pocketmq.Filter{"orders": pocketmq.SQL(`a IS NULL OR a = 'é"\'`)}}, // escaped in JSON
-			{Group: "devices", Credentials: keyOf("device"), Subscriptions: all("%LMQ%mine"), LightParent: "orders"},
+			{Group: "billing", Credentials: rig.KeyOf("reader"), Subscriptions: map[string]pocketmq.Filter{"orders": pocketmq.SQL(`a IS NULL OR a = 'é"\'`)}}, // escaped in JSON
+			{Group: "devices", Credentials: rig.KeyOf("device"), Subscriptions: rig.All("%LMQ%mine"), LightParent: "orders"},
 		} {
 			if cfg.Group == "" {
-				cfg.Group, cfg.Credentials, cfg.Subscriptions = "billing", keyOf("reader"), all("orders")
+				cfg.Group, cfg.Credentials, cfg.Subscriptions = "billing", rig.KeyOf("reader"), rig.All("orders")
 			}
 			var calls atomic.Int32
 			cfg.From, cfg.MaxReconsume = pocketmq.FromEnd, 1
 			cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { calls.Add(1); return errors.New("failed") }
 			before := len(mqtest.DeadLetters(t, c, cfg.Group))
-			co := consumer(t, c, cfg)
+			co := rig.Consumer(t, c, cfg)
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "orders", Body: []byte("x"), Delay: time.Second, LightQueues: []string{"%LMQ%mine"}})
 			require.NoError(t, err)
 			time.Sleep(3 * time.Minute)
@@ -173,15 +170,15 @@ func TestAccessLeastPrivilegeSufficesForEveryWayToConsume(t *testing.T) {
 }
 
 func TestAccessIsCheckedWhereARequestReachesAResourceIndirectly(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := shop(t, over), t.Context()
-		sent := mqtest.Publish(t, c, text("orders", "public"), text("salaries", "private"),
+		sent := mqtest.Publish(t, c, rig.Text("orders", "public"), rig.Text("salaries", "private"),
 			&pocketmq.Message{Topic: "salaries", Body: []byte("later"), DelayLevel: 18}, &pocketmq.Message{Topic: "salaries", Body: []byte("timer"), Delay: time.Hour})
 		order, salary, delayed := positionOf(t, sent[0]), positionOf(t, sent[1]), positionOf(t, sent[2])
-		hr := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("root"), Group: "tx", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		hr := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("root"), Group: "tx", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			return pocketmq.TransactionUnknown, nil
 		}})
-		open, err := hr.SendInTransaction(ctx, text("salaries", "open"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
+		open, err := hr.SendInTransaction(ctx, rig.Text("salaries", "open"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
 		require.NoError(t, err)
 		commit := func(topic string) protocol.Request {
 			return &protocol.EndTransactionRequest{Topic: topic, ProducerGroup: "tx", Position: positionOf(t, open), TableIndex: open.QueueOffset, State: protocol.TransactionCommit}
@@ -190,7 +187,7 @@ func TestAccessIsCheckedWhereARequestReachesAResourceIndirectly(t *testing.T) {
 			return &protocol.SendMessageRequest{Topic: topic, Properties: properties, Body: []byte("x")}
 		}
 		light := message.EncodeProperties(map[string]string{message.PropInnerMultiDispatch: "%LMQ%mine,%LMQ%theirs"})
-		both := []message.Queue{queue("orders", "broker-a", 0), queue("salaries", "broker-a", 0)}
+		both := []message.Queue{rig.Queue("orders", "broker-a", 0), rig.Queue("salaries", "broker-a", 0)}
 		receipt := protocol.Receipt{PopTime: time.Now(), Invisible: time.Minute, BrokerName: "broker-a"}
 		member := func(group string, topics ...string) protocol.ConsumerData {
 			d := protocol.ConsumerData{Group: group}
@@ -234,7 +231,7 @@ func TestAccessIsCheckedWhereARequestReachesAResourceIndirectly(t *testing.T) {
 				&protocol.ViewMessageRequest{Position: order},
 			},
 		} {
-			conn := sessionAs(t, c, keyOf(account))
+			conn := sessionAs(t, c, rig.KeyOf(account))
 			for _, q := range requests {
 				_, err := conn.Handle(ctx, q)
 				assert.ErrorIs(t, err, pocketmq.ErrAccessDenied, "%s: %T%+v", account, q, q)
@@ -242,7 +239,7 @@ func TestAccessIsCheckedWhereARequestReachesAResourceIndirectly(t *testing.T) {
 		}
 
 		// Properties that brokers use to redirect a message do not reach another topic.
-		app := sessionAs(t, c, keyOf("app"))
+		app := sessionAs(t, c, rig.KeyOf("app"))
 		for _, extra := range []string{"DELAY\x011\x02", "TIMER_DELAY_SEC\x011\x02", ""} {
 			_, _ = app.Handle(ctx, send("orders", "REAL_TOPIC\x01salaries\x02REAL_QID\x010\x02"+extra+"REAL_TOPIC\x01salaries\x02")) // refusing it is fine too
 		}
@@ -253,28 +250,28 @@ func TestAccessIsCheckedWhereARequestReachesAResourceIndirectly(t *testing.T) {
 		assert.NoError(t, err)
 		_, err = app.Handle(ctx, &protocol.QueryMessageRequest{Topic: "orders", Key: sent[0].MsgID, Unique: true})
 		assert.NoError(t, err)
-		_, err = sessionAs(t, c, keyOf("root")).Handle(ctx, commit(""))
+		_, err = sessionAs(t, c, rig.KeyOf("root")).Handle(ctx, commit(""))
 		assert.NoError(t, err)
 	})
 }
 
 func TestAccessTransactionChecksGoOnlyToProducersOfTheTopic(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := shop(t, over)
 		var leaked atomic.Int32
 		start := func(account string) *pocketmq.Producer {
-			return producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf(account), CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+			return rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf(account), CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 				if account != "root" {
 					leaked.Add(1)
 				}
 				return pocketmq.TransactionCommit, nil
 			}})
 		}
-		_, err := start("writer").Send(t.Context(), text("orders", "connects"))
+		_, err := start("writer").Send(t.Context(), rig.Text("orders", "connects"))
 		require.NoError(t, err)
 		root := start("root")
 		for range 20 {
-			_, err := root.SendInTransaction(t.Context(), text("salaries", "x"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
+			_, err := root.SendInTransaction(t.Context(), rig.Text("salaries", "x"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
 			require.NoError(t, err)
 		}
 		time.Sleep(2*time.Minute + time.Second)
@@ -284,14 +281,14 @@ func TestAccessTransactionChecksGoOnlyToProducersOfTheTopic(t *testing.T) {
 }
 
 func TestAccessMembersAuthenticateThemselvesThroughAFailover(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := shop(t, over,
 			pocketmq.BrokerGroup{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}},
 			pocketmq.BrokerGroup{Name: "broker-b", Slaves: 1, Config: pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}})
-		p := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("writer"), SendTimeout: time.Minute})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("writer"), SendTimeout: time.Minute})
 		sendToBoth := func(topic string) {
 			for _, broker := range []string{"broker-a", "broker-b"} {
-				_, err := p.SendTo(t.Context(), queue(topic, broker, 0), text(topic, "x"))
+				_, err := p.SendTo(t.Context(), rig.Queue(topic, broker, 0), rig.Text(topic, "x"))
 				require.NoError(t, err)
 			}
 		}
@@ -300,7 +297,7 @@ func TestAccessMembersAuthenticateThemselvesThroughAFailover(t *testing.T) {
 		require.NoError(t, c.AddNameServer(t.Context()))
 		time.Sleep(15 * time.Second)
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		_, err := p.Send(t.Context(), text("new-1", "x"))
+		_, err := p.Send(t.Context(), rig.Text("new-1", "x"))
 		require.NoError(t, err)
 		time.Sleep(35 * time.Second)
 		sendToBoth("orders")
@@ -310,28 +307,10 @@ func TestAccessMembersAuthenticateThemselvesThroughAFailover(t *testing.T) {
 	})
 }
 
-// lockedBuffer collects the log of concurrent servers.
-type lockedBuffer struct {
-	mu  sync.Mutex // guards buf
-	buf bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
-
 func TestAccessOnlyAdminAccountsRegisterAndReplicate(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		ctx := t.Context()
-		var log lockedBuffer
+		var log rig.LockedBuffer
 		logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		nameServer := func(cfg pocketmq.NameServerConfig) string {
 			cfg.Transport, cfg.Logger = over, logger
@@ -352,7 +331,7 @@ func TestAccessOnlyAdminAccountsRegisterAndReplicate(t *testing.T) {
 			return b
 		}
 		master := broker(pocketmq.BrokerConfig{ACL: shopACL()})
-		conn, err := over.DialBroker(ctx, protocol.Dial{Addr: master.Addr(), Credentials: keyOf("writer")})
+		conn, err := over.DialBroker(ctx, protocol.Dial{Addr: master.Addr(), Credentials: rig.KeyOf("writer")})
 		require.NoError(t, err)
 		defer conn.Close()
 		_, err = conn.SendMessage(ctx, &protocol.SendMessageRequest{Topic: "orders", Body: []byte("x")})
@@ -361,7 +340,7 @@ func TestAccessOnlyAdminAccountsRegisterAndReplicate(t *testing.T) {
 		member := broker(pocketmq.BrokerConfig{ID: 1, ACL: shopACL()})
 		denied := []*pocketmq.Broker{ // they find the master at the open name server
 			broker(pocketmq.BrokerConfig{ID: 2}),
-			broker(pocketmq.BrokerConfig{ID: 3, ACL: shopACL(), Credentials: keyOf("app")}),
+			broker(pocketmq.BrokerConfig{ID: 3, ACL: shopACL(), Credentials: rig.KeyOf("app")}),
 			broker(pocketmq.BrokerConfig{ID: 4, ACL: shopACL(), Credentials: acl.NewCredentials("root", "s3cr3t-guess")}),
 		}
 		time.Sleep(20 * time.Second)
@@ -384,9 +363,9 @@ func TestAccessOnlyAdminAccountsRegisterAndReplicate(t *testing.T) {
 }
 
 func TestAccessTheControllerIgnoresAnonymousStreams(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		var log lockedBuffer
-		run(t, pocketmq.ClusterConfig{
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		var log rig.LockedBuffer
+		rig.Run(t, pocketmq.ClusterConfig{
 			Transport: over, ACL: shopACL(), Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1, Config: pocketmq.BrokerConfig{Failover: true}}},
 		})
@@ -404,13 +383,13 @@ func TestAccessTheControllerIgnoresAnonymousStreams(t *testing.T) {
 }
 
 func TestAccessSecretsAreNeverPrinted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := pocketmq.ClusterConfig{ACL: shopACL(), Credentials: keyOf("members")}
-		c := run(t, cfg)
-		client := pocketmq.ProducerConfig{Credentials: acl.Credentials{AccessKey: "root", SecretKey: keyOf("root").SecretKey, SecurityToken: acl.NewSecret("s3cr3t")}}
-		admin, err := pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Credentials: keyOf("root")})
+	rig.Bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{ACL: shopACL(), Credentials: rig.KeyOf("members")}
+		c := rig.Run(t, cfg)
+		client := pocketmq.ProducerConfig{Credentials: acl.Credentials{AccessKey: "root", SecretKey: rig.KeyOf("root").SecretKey, SecurityToken: acl.NewSecret("s3cr3t")}}
+		admin, err := pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Credentials: rig.KeyOf("root")})
 		require.NoError(t, err)
-		settings, err := protocol.Call(t.Context(), sessionAs(t, c, keyOf("nobody")), &protocol.GetBrokerConfigRequest{})
+		settings, err := protocol.Call(t.Context(), sessionAs(t, c, rig.KeyOf("nobody")), &protocol.GetBrokerConfigRequest{})
 		require.NoError(t, err)
 		hidden := struct{ unexported pocketmq.ProducerConfig }{client}
 		for _, v := range []any{cfg, cfg.ACL, client, hidden, admin, c.Credentials(), c.Broker("broker-a", 0).Status(), settings} {
@@ -426,7 +405,7 @@ func TestAccessSecretsAreNeverPrinted(t *testing.T) {
 }
 
 func TestAccessConfigsAreChecked(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		users := shopACL()
 		users.Accounts = slices.DeleteFunc(users.Accounts, func(a acl.Account) bool { return a.Admin })
 		cluster := func(cfg pocketmq.ClusterConfig) error { _, err := pocketmq.StartCluster(t.Context(), cfg); return err }
@@ -439,7 +418,7 @@ func TestAccessConfigsAreChecked(t *testing.T) {
 			"Credentials: the secret key is empty": noSecret,
 			`Namespace: illegal name: "a%b"`:       badNamespace,
 			"there are no accounts":                empty,
-			`account "app" of ACL is not an admin`: cluster(pocketmq.ClusterConfig{ACL: users, Credentials: keyOf("app")}),
+			`account "app" of ACL is not an admin`: cluster(pocketmq.ClusterConfig{ACL: users, Credentials: rig.KeyOf("app")}),
 			"Config.ACL is set by the cluster":     cluster(pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{ACL: users}}}}),
 		} {
 			assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // accountResources match the topic orders, the most specific first.
@@ -45,7 +46,7 @@ func TestAccountHistories(t *testing.T) {
 			{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, Flush: pocketmq.SyncFlush,
 				EnabledKeys: []string{"recallMessageEnable"}}},
 		}}
-		c, model, secrets := run(t, cfg), map[string]modelAccount{}, map[acl.Credentials]bool{}
+		c, model, secrets := rig.Run(t, cfg), map[string]modelAccount{}, map[acl.Credentials]bool{}
 		onAll := func(f func(group string, id int64) error) {
 			for id := range int64(3) {
 				require.NoError(t, f("broker-a", id))
@@ -107,7 +108,7 @@ func TestAccountHistories(t *testing.T) {
 				fallthrough
 			case 1:
 				require.NoError(t, c.Close())
-				c = run(t, cfg)
+				c = rig.Run(t, cfg)
 			case 2:
 				master, err := c.WaitInSync(ctx, "broker-a")
 				require.NoError(t, err)
@@ -118,7 +119,7 @@ func TestAccountHistories(t *testing.T) {
 			for key := range maps.Keys(secrets) {
 				m := model[key.AccessKey]
 				for b := range c.Brokers() { // a slave checks access before its role
-					err := callAs(t, c.Transport(), b, key, &protocol.RecallMessageRequest{Topic: "orders", Handle: "none"})
+					err := rig.CallAs(t, c.Transport(), b, key, &protocol.RecallMessageRequest{Topic: "orders", Handle: "none"})
 					require.Equal(t, m.maySend() && m.secret == key.SecretKey.Reveal(), !errors.Is(err, pocketmq.ErrAccessDenied), "%s at broker %d: %v", key.AccessKey, b.ID(), err)
 				}
 			}

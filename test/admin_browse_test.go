@@ -10,20 +10,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/migrate"
 	"github.com/pocketmq/pocketmq/mqtest"
-	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestMessagesByTimeAreTheNewestOfARange(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
-		p, begin := producer(t, c, pocketmq.ProducerConfig{}), time.Now()
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
+		p, begin := rig.Producer(t, c, pocketmq.ProducerConfig{}), time.Now()
 		at := func(i int) time.Time { return begin.Add(time.Duration(i) * time.Millisecond) }
 		for i := range 300 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 			time.Sleep(time.Millisecond)
 		}
@@ -60,12 +62,12 @@ func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{"pull": {}, "pop": {Pop: true}, "orderly": {Orderly: true}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				var other inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "other", Subscriptions: all("T"), Handler: other.handler("")})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				var other rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "other", Subscriptions: rig.All("T"), Handler: other.Handler("")})
 				got := make(chan *pocketmq.MessageExt, 2)
-				cfg.Group, cfg.Subscriptions = "g", all("T")
+				cfg.Group, cfg.Subscriptions = "g", rig.All("T")
 				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					got <- msgs[0]
 					if msgs[0].ReconsumeTimes == 0 {
@@ -73,7 +75,7 @@ func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
 					}
 					return nil
 				}
-				consumer(t, c, cfg)
+				rig.Consumer(t, c, cfg)
 				mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("x"), Tag: "a"})
 				mqtest.WaitConsumed(t, c, "g")
 				first := <-got
@@ -84,18 +86,18 @@ func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
 				require.Len(t, got, 1)
 				again := <-got
 				assert.Equal(t, []any{first.Message, first.MsgID}, []any{again.Message, again.MsgID})
-				other.mu.Lock()
-				defer other.mu.Unlock()
-				assert.Len(t, other.list, 1)
+				other.Mu.Lock()
+				defer other.Mu.Unlock()
+				assert.Len(t, other.List, 1)
 			})
 		})
 	}
 }
 
 func TestGroupQueriesReturnTheOtherBrokersWhileOneHangs(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("hung", "well"), Topics: map[string]int{"T": 1}})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("hung", "well"), Topics: map[string]int{"T": 1}})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler("")})
 		time.Sleep(7 * time.Second) // for the first commit
 		require.NoError(t, c.Pause("hung", 0))
 		lags, err := c.Admin().Lag(t.Context(), "g")
@@ -105,22 +107,22 @@ func TestGroupQueriesReturnTheOtherBrokersWhileOneHangs(t *testing.T) {
 		assert.Len(t, st.Members, 1)
 		assert.Equal(t, lags, st.Queues)
 		require.Len(t, lags, 1)
-		assert.Equal(t, queue("T", "well", 0), lags[0].Queue)
+		assert.Equal(t, rig.Queue("T", "well", 0), lags[0].Queue)
 		require.NoError(t, c.Resume("hung", 0))
 	})
 }
 
 // An import into another topic keeps the ID of a message.
 func TestDeadLettersOfTwoTopicsWithOneIDAreBothResent(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
-		var resent inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
+		var resent rig.Inbox
 		var failing atomic.Bool
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T", "U"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T", "U"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 			if msgs[0].ReconsumeTimes == 0 || failing.Load() {
 				return pocketmq.DeadLetter(errors.New("not now"))
 			}
-			return resent.handler("")(ctx, msgs)
+			return resent.Handler("")(ctx, msgs)
 		}})
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("x")})
 		mqtest.WaitConsumed(t, c, "g")
@@ -137,12 +139,12 @@ func TestDeadLettersOfTwoTopicsWithOneIDAreBothResent(t *testing.T) {
 		require.Equal(t, dead[0].MsgID, dead[1].MsgID)
 
 		resend := func(ids ...string) (topics []string) {
-			before := len(resent.arrivals())
+			before := len(resent.Arrivals())
 			_, err := c.Admin().ResendDeadLetters(t.Context(), "g", ids)
 			require.NoError(t, err)
 			time.Sleep(time.Minute)
-			for _, a := range resent.arrivals()[before:] {
-				topics = append(topics, a.msg.Topic)
+			for _, a := range resent.Arrivals()[before:] {
+				topics = append(topics, a.Msg.Topic)
 			}
 			return topics
 		}
@@ -165,8 +167,8 @@ func TestDeadLettersOfTwoTopicsWithOneIDAreBothResent(t *testing.T) {
 }
 
 func TestUpdateGroupAcceptsTheSettingsThatGroupConfigsReturns(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		a := run(t, pocketmq.ClusterConfig{}).Admin()
+	rig.Bubble(t, func(t *testing.T) {
+		a := rig.Run(t, pocketmq.ClusterConfig{}).Admin()
 		require.NoError(t, a.CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
 		require.NoError(t, a.UpdateGroup(t.Context(), "g", pocketmq.GroupUpdate{RetryQueues: new(-1), MaxReconsume: new(pocketmq.NoRetries)}))
 		list, err := a.GroupConfigs(t.Context(), false)

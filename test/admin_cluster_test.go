@@ -8,27 +8,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
-func startAdmin(t *testing.T, cfg pocketmq.AdminConfig) *pocketmq.Admin {
-	t.Helper()
-	a, err := pocketmq.NewAdmin(cfg)
-	require.NoError(t, err)
-	require.NoError(t, a.Start(t.Context()))
-	t.Cleanup(func() { assert.NoError(t, a.Close()) })
-	return a
-}
-
 func TestAnAdminChangesOneCluster(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		ctx := t.Context()
-		c := run(t, pocketmq.ClusterConfig{Name: "east", Transport: over})
+		c := rig.Run(t, pocketmq.ClusterConfig{Name: "east", Transport: over})
 		b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Cluster: "west", Name: "broker-w", Dir: t.TempDir(), NameServers: c.NameServerAddrs(), Transport: over})
 		require.NoError(t, err)
 		require.NoError(t, b.Start(ctx))
 		defer func() { assert.NoError(t, b.Close()) }()
 		of := func(cluster string) *pocketmq.Admin {
-			return startAdmin(t, pocketmq.AdminConfig{Cluster: cluster, NameServers: c.NameServerAddrs(), Transport: over})
+			return rig.StartAdmin(t, pocketmq.AdminConfig{Cluster: cluster, NameServers: c.NameServerAddrs(), Transport: over})
 		}
 		east, west, both := c.Admin(), of("west"), of("")
 		route := func() (brokers []string, order string) {

@@ -9,22 +9,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
-func second[T any](_ T, err error) error { return err }
-
 func adminWithin(t *testing.T, c *pocketmq.Cluster, timeout time.Duration) *pocketmq.Admin {
-	return startAdmin(t, pocketmq.AdminConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Timeout: timeout})
+	return rig.StartAdmin(t, pocketmq.AdminConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Timeout: timeout})
 }
 
 func TestAdminCallsWaitOutAnElection(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(*pocketmq.Cluster, string, int64) error{"killed": (*pocketmq.Cluster).Kill, "paused": (*pocketmq.Cluster).Pause} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: append(trio(), groups("broker-b")...), Topics: map[string]int{"T": 1, "old": 1}})
-				a, ctx, q := adminWithin(t, c, 30*time.Second), t.Context(), queue("T", "broker-a", 0)
-				require.NoError(t, second(producer(t, c, pocketmq.ProducerConfig{}).SendTo(ctx, q, text("T", "x"))))
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: append(rig.Trio(), groups("broker-b")...), Topics: map[string]int{"T": 1, "old": 1}})
+				a, ctx, q := adminWithin(t, c, 30*time.Second), t.Context(), rig.Queue("T", "broker-a", 0)
+				require.NoError(t, rig.ErrorOf(rig.Producer(t, c, pocketmq.ProducerConfig{}).SendTo(ctx, q, rig.Text("T", "x"))))
 				require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
 				require.NoError(t, a.SetOffset(ctx, "g", q, 1))
 				require.NoError(t, fail(c, "broker-a", 0))
@@ -41,14 +40,14 @@ func TestAdminCallsWaitOutAnElection(t *testing.T) {
 					"SetOffset":        func() error { return a.SetOffset(ctx, "g", q, 0) },
 					"SkipBacklog":      func() error { return a.SkipBacklog(ctx, "g", "T") },
 					"CloneOffsets":     func() error { return a.CloneOffsets(ctx, "g", "copy", "") },
-					"Offsets":          func() error { return second(a.Offsets(ctx, "g", "T")) },
-					"Lag":              func() error { return second(a.Lag(ctx, "g")) },
-					"Group":            func() error { return second(a.Group(ctx, "g")) },
-					"Members":          func() error { return second(a.Members(ctx, "g")) },
-					"Locks":            func() error { return second(a.Locks(ctx, "g")) },
-					"TopicStats":       func() error { return second(a.TopicStats(ctx, "T")) },
-					"MessagesByTime":   func() error { return second(a.MessagesByTime(ctx, "T", time.Time{}, time.Time{}, 0)) },
-					"OpenTransactions": func() error { return second(a.OpenTransactions(ctx, "", "")) },
+					"Offsets":          func() error { return rig.ErrorOf(a.Offsets(ctx, "g", "T")) },
+					"Lag":              func() error { return rig.ErrorOf(a.Lag(ctx, "g")) },
+					"Group":            func() error { return rig.ErrorOf(a.Group(ctx, "g")) },
+					"Members":          func() error { return rig.ErrorOf(a.Members(ctx, "g")) },
+					"Locks":            func() error { return rig.ErrorOf(a.Locks(ctx, "g")) },
+					"TopicStats":       func() error { return rig.ErrorOf(a.TopicStats(ctx, "T")) },
+					"MessagesByTime":   func() error { return rig.ErrorOf(a.MessagesByTime(ctx, "T", time.Time{}, time.Time{}, 0)) },
+					"OpenTransactions": func() error { return rig.ErrorOf(a.OpenTransactions(ctx, "", "")) },
 				}
 				done := make(chan bool)
 				for name, call := range calls {
@@ -69,30 +68,30 @@ func TestAdminCallsWaitOutAnElection(t *testing.T) {
 }
 
 func TestAChangeThatTimesOutDuringAnElectionChangesNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: append(trio(), groups("broker-b")...), Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: append(rig.Trio(), groups("broker-b")...), Topics: map[string]int{"T": 1}})
 		a, ctx := adminWithin(t, c, time.Second), t.Context()
 		require.NoError(t, c.Kill("broker-a", 0))
 		assert.ErrorIs(t, a.DeleteTopic(ctx, "T"), pocketmq.ErrUnreachable)
 		stats, err := a.TopicStats(ctx, "T")
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
-		assert.Contains(t, stats, queue("T", "broker-b", 0))
+		assert.Contains(t, stats, rig.Queue("T", "broker-b", 0))
 
 		require.NoError(t, c.Kill("broker-b", 0))
 		for _, broker := range []string{"broker-a", "broker-b"} {
-			err := a.SetOffset(ctx, "g", queue("T", broker, 0), 0)
+			err := a.SetOffset(ctx, "g", rig.Queue("T", broker, 0), 0)
 			assert.ErrorIs(t, err, pocketmq.ErrUnreachable, broker)
 			assert.NotErrorIs(t, err, pocketmq.ErrInvalidConfig, broker)
 		}
-		assert.ErrorIs(t, a.SetOffset(context.Background(), "g", queue("T", "typo", 0), 0), pocketmq.ErrInvalidConfig)
+		assert.ErrorIs(t, a.SetOffset(context.Background(), "g", rig.Queue("T", "typo", 0), 0), pocketmq.ErrInvalidConfig)
 	})
 }
 
 func TestTheClustersAdminOutlastsAnElection(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: trio()})
-		awaitGroup(t, c)
-		require.NoError(t, c.Kill("broker-a", masterOf(c)))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Trio()})
+		rig.AwaitGroup(t, c)
+		require.NoError(t, c.Kill("broker-a", rig.MasterOf(c)))
 		assert.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "new"}))
 	})
 }

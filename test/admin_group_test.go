@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestGroupsAreCreatedUpdatedAndDeleted(t *testing.T) {
@@ -27,20 +28,20 @@ func TestGroupsAreCreatedUpdatedAndDeleted(t *testing.T) {
 		assert.ErrorContains(t, err, "RetryQueues")
 		assert.ErrorContains(t, err, "MaxReconsume", "all at once")
 
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.handler("c")})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.Handler("c")})
 		sendTo(t, p, "T", 0, 4)
 		synctest.Wait()
-		require.Len(t, in.arrivals(), 4)
+		require.Len(t, in.Arrivals(), 4)
 		require.NoError(t, admin.CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", ConsumeDisabled: true}))
 		synctest.Wait()
 		sendTo(t, p, "T", 4, 4)
 		time.Sleep(time.Minute)
-		assert.Len(t, in.arrivals(), 4, "long polls were refused too")
+		assert.Len(t, in.Arrivals(), 4, "long polls were refused too")
 		require.NoError(t, admin.CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: pocketmq.NoRetries, RetryQueues: 3}))
 		time.Sleep(time.Minute)
-		assert.Len(t, in.arrivals(), 8)
+		assert.Len(t, in.Arrivals(), 8)
 		route, err := admin.Route(t.Context(), "%RETRY%g")
 		require.NoError(t, err)
 		assert.Equal(t, []int{3, 3}, []int{route.Queues[0].ReadQueues, route.Queues[1].ReadQueues})
@@ -51,14 +52,14 @@ func TestDeletedGroupStartsFresh(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := twoBrokers(t)
-		admin, p := c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
+		admin, p := c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendTo(t, p, "T", 0, 10)
-		var in inbox
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.handler("c"), From: pocketmq.FromFirstOffset}
-		co := consumer(t, c, cfg)
+		var in rig.Inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.Handler("c"), From: pocketmq.FromFirstOffset}
+		co := rig.Consumer(t, c, cfg)
 		time.Sleep(6 * time.Second)
 		require.NoError(t, co.Close())
-		require.Len(t, in.arrivals(), 10)
+		require.Len(t, in.Arrivals(), 10)
 		require.NoError(t, admin.DeleteGroup(t.Context(), "g"))
 		_, known := c.Broker("broker-a", 0).Group("g")
 		assert.False(t, known)
@@ -67,26 +68,26 @@ func TestDeletedGroupStartsFresh(t *testing.T) {
 		require.ErrorIs(t, admin.SkipBacklog(t.Context(), "g", "T"), pocketmq.ErrNotFound)
 		require.NoError(t, admin.DeleteGroup(t.Context(), "g"), "it is gone: no error")
 		require.ErrorIs(t, admin.DeleteGroup(t.Context(), ""), pocketmq.ErrIllegalName)
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		time.Sleep(6 * time.Second)
-		assert.Len(t, in.arrivals(), 20)
-		assert.Equal(t, 20, len(in.bodies()))
+		assert.Len(t, in.Arrivals(), 20)
+		assert.Equal(t, 20, len(in.Bodies()))
 	})
 }
 
 func TestAdminSeesAGroupAsItsMembersDo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}, Topics: map[string]int{"T": 3},
 		})
-		admin, p := c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
+		admin, p := c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendTo(t, p, "T", 0, 12)
-		var in inbox
+		var in rig.Inbox
 		var members []*pocketmq.Consumer
 		for i := range 2 {
-			members = append(members, consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "g", InstanceName: fmt.Sprint("m", i), Orderly: true, Handler: in.handler("c"),
+			members = append(members, rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "g", InstanceName: fmt.Sprint("m", i), Orderly: true, Handler: in.Handler("c"),
 				Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("a", "b")},
 			}))
 		}
@@ -126,13 +127,13 @@ func TestAdminSeesAGroupAsItsMembersDo(t *testing.T) {
 		require.ErrorContains(t, err, "silent")
 		require.Len(t, st.Members, 2)
 		assert.Len(t, st.Queues, 6)
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		_, err = conn.GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{Group: "g", ClientID: "nobody"})
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.SystemError})
 		_, err = conn.GetConsumerConnection(t.Context(), &protocol.GetConsumerConnectionRequest{Group: "nobody"})
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.ConsumerNotOnline})
 		time.Sleep(time.Second) // a heartbeat in flight would end the session after 3 s
-		links(t, c).CutOneWay("broker-a/0", members[0].ClientID())
+		rig.Links(t, c).CutOneWay("broker-a/0", members[0].ClientID())
 		begin := time.Now()
 		_, err = conn.GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{Group: "g", ClientID: members[0].ClientID()})
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.ConsumeMsgTimeout})
@@ -143,10 +144,10 @@ func TestAdminSeesAGroupAsItsMembersDo(t *testing.T) {
 func TestWaitGroupWaitsForMembersSharesAndLag(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}, Topics: map[string]int{"T": 2},
 		})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		shares := func(want ...int) func(pocketmq.GroupStatus) bool {
 			return func(g pocketmq.GroupStatus) bool {
 				if len(g.Members) != len(want) {
@@ -160,10 +161,10 @@ func TestWaitGroupWaitsForMembersSharesAndLag(t *testing.T) {
 				return true
 			}
 		}
-		var in inbox
+		var in rig.Inbox
 		start := func(i int) *pocketmq.Consumer {
-			return consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "g", InstanceName: fmt.Sprint("m", i), Handler: in.handler("c"), Subscriptions: map[string]pocketmq.Filter{"T": {}},
+			return rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "g", InstanceName: fmt.Sprint("m", i), Handler: in.Handler("c"), Subscriptions: map[string]pocketmq.Filter{"T": {}},
 			})
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

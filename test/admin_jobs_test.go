@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // listedJobs describes the jobs of group g, and checks that its counts agree.
@@ -58,17 +59,17 @@ func TestJobsAreTheSameForEveryWayToConsume(t *testing.T) {
 		"pulls in a namespace": {Namespace: "ns"}, "lite in a namespace": {LiteTopics: true, Namespace: "ns"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Transport: over})
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Transport: over})
 				ctx, cfg := t.Context(), cfg
 				a, err := pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: c.NameServerAddrs(), Transport: over, Namespace: cfg.Namespace})
 				require.NoError(t, err)
 				require.NoError(t, a.Start(ctx))
 				defer a.Close()
 				require.NoError(t, a.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
-				cfg.Group, cfg.Subscriptions, cfg.Handler = "g", all("T"), obeyBody
-				co := consumer(t, c, cfg)
-				p := producer(t, c, pocketmq.ProducerConfig{Namespace: cfg.Namespace})
+				cfg.Group, cfg.Subscriptions, cfg.Handler = "g", rig.All("T"), obeyBody
+				co := rig.Consumer(t, c, cfg)
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Namespace: cfg.Namespace})
 				send := func(body string, delay time.Duration) {
 					m := &pocketmq.Message{Topic: "T", Body: []byte(body), Delay: delay}
 					if cfg.LiteTopics {
@@ -90,7 +91,7 @@ func TestJobsAreTheSameForEveryWayToConsume(t *testing.T) {
 				scheduled, total, err := a.Scheduled(ctx, "", 1)
 				require.NoError(t, err)
 				assert.Equal(t, []any{3, "g", "T", "busy"}, []any{total, scheduled[0].RetryGroup, scheduled[0].Topic, scheduled[0].LastError()})
-				original, err := a.MessageAt(ctx, queue("T", "broker-a", 0), 0)
+				original, err := a.MessageAt(ctx, rig.Queue("T", "broker-a", 0), 0)
 				require.NoError(t, err)
 				deliveries, err := a.Deliveries(ctx, original)
 				require.NoError(t, err)
@@ -118,11 +119,11 @@ func TestJobsAreTheSameForEveryWayToConsume(t *testing.T) {
 func TestJobsBehindAnOrderedRetryWait(t *testing.T) {
 	for pop, retry := range map[bool]string{false: "retrying fail in 1h", true: "retrying fail in 1h after 1: busy"} {
 		t.Run(fmt.Sprint("pop ", pop), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				mqtest.Publish(t, c, text("T", "fail"), text("T", "a"), text("T", "b"))
-				consumer(t, c, pocketmq.ConsumerConfig{
-					Group: "g", Subscriptions: all("T"), Handler: obeyBody, Orderly: true, Pop: pop, BatchSize: 2, From: pocketmq.FromFirstOffset,
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				mqtest.Publish(t, c, rig.Text("T", "fail"), rig.Text("T", "a"), rig.Text("T", "b"))
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{
+					Group: "g", Subscriptions: rig.All("T"), Handler: obeyBody, Orderly: true, Pop: pop, BatchSize: 2, From: pocketmq.FromFirstOffset,
 				})
 				time.Sleep(time.Minute)
 				assert.Equal(t, []string{"waiting a", "waiting b", retry}, listedJobs(t, c.Admin()))
@@ -132,31 +133,31 @@ func TestJobsBehindAnOrderedRetryWait(t *testing.T) {
 }
 
 func TestADurableBrokerListsTheJobsOfATopicThatTheGroupHasLeft(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "other": 1}})
-		worker := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: obeyBody, Pop: true}
-		co := consumer(t, c, worker)
-		mqtest.Publish(t, c, text("T", "fail"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1, "other": 1}})
+		worker := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: obeyBody, Pop: true}
+		co := rig.Consumer(t, c, worker)
+		mqtest.Publish(t, c, rig.Text("T", "fail"))
 		time.Sleep(time.Second)
 		require.NoError(t, co.Close())
-		later := text("T", "later")
+		later := rig.Text("T", "later")
 		later.Delay = 2 * time.Hour
-		mqtest.Publish(t, c, text("T", "now"), later)
-		worker.Subscriptions = all("other")
-		consumer(t, c, worker)
+		mqtest.Publish(t, c, rig.Text("T", "now"), later)
+		worker.Subscriptions = rig.All("other")
+		rig.Consumer(t, c, worker)
 		time.Sleep(time.Second)
 		assert.Equal(t, []string{"waiting now", "retrying fail in 1h after 1: busy", "scheduled later in 2h"}, listedJobs(t, c.Admin()))
 	})
 }
 
 func TestAJobFailsIfItsErrorIsANilPointer(t *testing.T) {
-	eachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}) // mqtest fails a test on a panic
+	rig.EachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}) // mqtest fails a test on a panic
 		require.NoError(t, err)
 		defer c.Close()
 		nilPointer := func(context.Context, []*pocketmq.MessageExt) error { return (*fs.PathError)(nil) }
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: nilPointer, Pop: pop})
-		mqtest.Publish(t, c, text("T", "job"))
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: nilPointer, Pop: pop})
+		mqtest.Publish(t, c, rig.Text("T", "job"))
 		time.Sleep(6 * time.Second) // pulls commit every 5 s, and the retry is due after 10 s
 		jobs := listedJobs(t, c.Admin())
 		require.Len(t, jobs, 1)
@@ -165,11 +166,11 @@ func TestAJobFailsIfItsErrorIsANilPointer(t *testing.T) {
 }
 
 func TestJobListsSpanPagesAndBrokers(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 2}, Groups: []pocketmq.BrokerGroup{{Name: "a"}, {Name: "b"}}})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 2}, Groups: []pocketmq.BrokerGroup{{Name: "a"}, {Name: "b"}}})
 		ctx, a := t.Context(), c.Admin()
-		require.NoError(t, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: obeyBody}).Close())
-		p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+		require.NoError(t, rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: obeyBody}).Close())
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
 		for state, delay := range map[pocketmq.JobState]time.Duration{pocketmq.JobWaiting: 0, pocketmq.JobScheduled: time.Hour} {
 			var sent, listed []string
 			for range 16 {

@@ -12,12 +12,13 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // twoBrokers is a cluster with topic T of one queue on each of two brokers.
 func twoBrokers(t *testing.T) *pocketmq.Cluster {
 	t.Helper()
-	return run(t, pocketmq.ClusterConfig{
+	return rig.Run(t, pocketmq.ClusterConfig{
 		Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}, Topics: map[string]int{"T": 1},
 	})
 }
@@ -27,23 +28,23 @@ func TestResetByTimeSkipAndCloneWithMembersAndWithout(t *testing.T) {
 	for _, live := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			c := twoBrokers(t)
-			admin, p := c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
-			a, b := queue("T", "broker-a", 0), queue("T", "broker-b", 0)
+			admin, p := c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
+			a, b := rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-b", 0)
 			both := func(q int64, r int64) map[pocketmq.MessageQueue]int64 {
 				return map[pocketmq.MessageQueue]int64{a: q, b: r}
 			}
 			for _, n := range []int{10, 4} { // ten on each, a minute later four more
 				for i := range n {
 					for _, q := range []pocketmq.MessageQueue{a, b} {
-						_, err := p.SendTo(t.Context(), q, text("T", "%d", i))
+						_, err := p.SendTo(t.Context(), q, rig.Text("T", "%d", i))
 						require.NoError(t, err)
 					}
 				}
 				time.Sleep(time.Minute)
 			}
 			second := time.Now().Add(-time.Minute)
-			var in inbox
-			co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.handler("g"), From: pocketmq.FromFirstOffset})
+			var in rig.Inbox
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.Handler("g"), From: pocketmq.FromFirstOffset})
 			time.Sleep(6 * time.Second)
 			if !live {
 				require.NoError(t, co.Close())
@@ -60,7 +61,7 @@ func TestResetByTimeSkipAndCloneWithMembersAndWithout(t *testing.T) {
 				if live {
 					time.Sleep(6 * time.Second)
 					want = both(14, 14)
-					assert.Len(t, in.arrivals(), more)
+					assert.Len(t, in.Arrivals(), more)
 				}
 				assert.Equal(t, want, offsets("g"))
 			}
@@ -92,14 +93,14 @@ func TestResetByTimeSkipAndCloneWithMembersAndWithout(t *testing.T) {
 			if live {
 				require.NoError(t, co.Close())
 			}
-			var late inbox
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "h", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: late.handler("h")})
+			var late rig.Inbox
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "h", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: late.Handler("h")})
 			time.Sleep(6 * time.Second)
-			assert.Len(t, late.arrivals(), int(28-want[a]-want[b]))
+			assert.Len(t, late.Arrivals(), int(28-want[a]-want[b]))
 			require.NoError(t, admin.SetOffset(t.Context(), "g", a, 2))
 			require.NoError(t, admin.CloneOffsets(t.Context(), "g", "h", "T"))
 			synctest.Wait()
-			assert.Len(t, late.arrivals(), int(28-want[a]-want[b])+12, "a live one moves at once")
+			assert.Len(t, late.Arrivals(), int(28-want[a]-want[b])+12, "a live one moves at once")
 		})
 	}
 }
@@ -108,9 +109,9 @@ func TestInvalidOffsetsAreRefusedWithAReason(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := twoBrokers(t)
-		admin, q := c.Admin(), queue("T", "broker-a", 0)
+		admin, q := c.Admin(), rig.Queue("T", "broker-a", 0)
 		require.NoError(t, admin.CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
-		sendNumbered(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 5, 0)
+		sendNumbered(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 5, 0)
 		err := admin.SetOffset(t.Context(), "g", q, 6)
 		require.ErrorIs(t, err, pocketmq.ErrOffsetOutOfRange)
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.SystemError})
@@ -125,10 +126,10 @@ func TestInvalidOffsetsAreRefusedWithAReason(t *testing.T) {
 			assert.EqualValues(t, at, committedOf(t, c, "g", q))
 		}
 		require.ErrorIs(t, admin.SetOffset(t.Context(), "unknown", q, 1), pocketmq.ErrNotFound)
-		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", queue("T", "broker-x", 0), 1), pocketmq.ErrInvalidConfig)
-		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", queue("T", "broker-a", 7), 0), pocketmq.ErrInvalidConfig)
-		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", queue("T", "broker-a", -1), 0), pocketmq.ErrInvalidConfig)
-		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", queue("U", "broker-a", 0), 0), pocketmq.ErrNoRoute)
+		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", rig.Queue("T", "broker-x", 0), 1), pocketmq.ErrInvalidConfig)
+		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", rig.Queue("T", "broker-a", 7), 0), pocketmq.ErrInvalidConfig)
+		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", rig.Queue("T", "broker-a", -1), 0), pocketmq.ErrInvalidConfig)
+		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", rig.Queue("U", "broker-a", 0), 0), pocketmq.ErrNoRoute)
 		require.ErrorIs(t, admin.SetOffset(t.Context(), "a b", q, 0), pocketmq.ErrIllegalName)
 		require.ErrorIs(t, admin.SkipBacklog(t.Context(), "g", "U"), pocketmq.ErrNoRoute)
 		require.ErrorIs(t, admin.CloneOffsets(t.Context(), "unknown", "h", "T"), pocketmq.ErrNotFound)
@@ -149,7 +150,7 @@ func TestInvalidOffsetsAreRefusedWithAReason(t *testing.T) {
 		assert.Empty(t, members)
 
 		// At the broker itself: an offset needs a queue, and -1 means all of them.
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		one := int64(1)
 		_, err = conn.ResetOffset(t.Context(), &protocol.ResetOffsetRequest{Group: "g", Topic: "T", QueueID: -1, Offset: &one})
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.InvalidParameter})
@@ -177,11 +178,11 @@ func TestLagOfAllBrokersAndOfOneThatIsDown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := twoBrokers(t)
-		admin, p := c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
-		a, b := queue("T", "broker-a", 0), queue("T", "broker-b", 0)
+		admin, p := c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
+		a, b := rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-b", 0)
 		stored := time.UnixMilli(time.Now().UnixMilli())
 		for _, q := range []pocketmq.MessageQueue{a, a, a, b} {
-			_, err := p.SendTo(t.Context(), q, text("T", "x"))
+			_, err := p.SendTo(t.Context(), q, rig.Text("T", "x"))
 			require.NoError(t, err)
 		}
 		require.NoError(t, admin.CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
@@ -229,10 +230,10 @@ func TestLagOfAllBrokersAndOfOneThatIsDown(t *testing.T) {
 func TestExpiredMessagesAreNoLag(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{Retention: time.Hour}}},
 		})
-		p, q := producer(t, c, pocketmq.ProducerConfig{}), queue("T", "broker-a", 0)
+		p, q := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Queue("T", "broker-a", 0)
 		sendNumbered(t, p, 0, 50, 0)
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
 		require.NoError(t, c.Admin().SetOffset(t.Context(), "g", q, 10))

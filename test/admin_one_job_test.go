@@ -22,6 +22,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // jobPool is group g on topic T. A job's body is its key, and says what its handler does.
@@ -37,15 +38,15 @@ type jobPool struct {
 }
 
 func newJobPool(t *testing.T, cluster pocketmq.ClusterConfig, cfg pocketmq.ConsumerConfig) *jobPool {
-	r := &jobPool{t: t, c: run(t, cluster), cfg: cfg}
+	r := &jobPool{t: t, c: rig.Run(t, cluster), cfg: cfg}
 	var err error
 	r.admin, err = pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: r.c.NameServerAddrs(), Transport: r.c.Transport(), Namespace: cfg.Namespace})
 	require.NoError(t, err)
 	require.NoError(t, r.admin.Start(t.Context()))
 	t.Cleanup(func() { assert.NoError(t, r.admin.Close()) })
 	require.NoError(t, r.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
-	r.p = producer(t, r.c, pocketmq.ProducerConfig{Namespace: cfg.Namespace})
-	r.cfg.Group, r.cfg.Subscriptions, r.cfg.Handler = "g", all("T"), r.handle
+	r.p = rig.Producer(t, r.c, pocketmq.ProducerConfig{Namespace: cfg.Namespace})
+	r.cfg.Group, r.cfg.Subscriptions, r.cfg.Handler = "g", rig.All("T"), r.handle
 	return r
 }
 
@@ -70,7 +71,7 @@ func (r *jobPool) handle(ctx context.Context, ms []*pocketmq.MessageExt) error {
 	return ctx.Err()
 }
 
-func (r *jobPool) start() *pocketmq.Consumer { return consumer(r.t, r.c, r.cfg) }
+func (r *jobPool) start() *pocketmq.Consumer { return rig.Consumer(r.t, r.c, r.cfg) }
 
 // send sends one message for each key. With LiteTopics they go to the lite topic name.
 func (r *jobPool) send(name string, change func(*pocketmq.Message), keys ...string) (last *pocketmq.SendResult) {
@@ -155,7 +156,7 @@ func eachKindOfPool(t *testing.T, test func(*testing.T, pocketmq.Transport, pock
 		"pulls in a namespace": {Namespace: "ns"}, "lite in a namespace": {LiteTopics: true, Namespace: "ns"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) { test(t, over, cfg) })
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) { test(t, over, cfg) })
 		})
 	}
 }
@@ -250,7 +251,7 @@ func TestOneJobThatIsGivenUpUnblocksItsQueue(t *testing.T) {
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{"lite": {LiteTopics: true}, "ordered pop": {Pop: true, Orderly: true}} {
 		for _, together := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " in one pop ", together), func(t *testing.T) {
-				inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 					r := newJobPool(t, pocketmq.ClusterConfig{Transport: over, Durable: true, Dir: t.TempDir()}, cfg)
 					require.NoError(t, r.start().Close())
 					r.send("ann", nil, "fail")
@@ -280,7 +281,7 @@ func TestOneJobThatIsGivenUpUnblocksItsQueue(t *testing.T) {
 
 func TestOneJobThatIsGivenUpStaysSoAfterAFailover(t *testing.T) {
 	eachKindOfPool(t, func(t *testing.T, over pocketmq.Transport, cfg pocketmq.ConsumerConfig) {
-		r := newJobPool(t, pocketmq.ClusterConfig{Transport: over, Dir: t.TempDir(), Groups: trio()}, cfg)
+		r := newJobPool(t, pocketmq.ClusterConfig{Transport: over, Dir: t.TempDir(), Groups: rig.Trio()}, cfg)
 		r.start()
 		r.giveUpEveryKind(func() {
 			require.NoError(t, r.c.PowerOff("broker-a", r.c.Master("broker-a").ID()))
@@ -291,11 +292,11 @@ func TestOneJobThatIsGivenUpStaysSoAfterAFailover(t *testing.T) {
 
 // smallBroker is durable, and fills or moves its messages after a few MiB.
 func smallBroker(t *testing.T) pocketmq.ClusterConfig {
-	return pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{MaxBytes: 4 << 20})}
+	return pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: rig.Pair(0, pocketmq.BrokerConfig{MaxBytes: 4 << 20})}
 }
 
 func TestOneJobIsFoundAndChangedAfterTheCleanerHasMovedIt(t *testing.T) {
-	eachInBubble(t, plainPools(), func(t *testing.T, cfg pocketmq.ConsumerConfig) {
+	rig.EachInBubble(t, plainPools(), func(t *testing.T, cfg pocketmq.ConsumerConfig) {
 		r := newJobPool(t, smallBroker(t), cfg)
 		r.start()
 		r.send("ann", nil, "fail")
@@ -337,13 +338,13 @@ func (r *jobPool) passTraffic() {
 }
 
 func TestOneJobIsFoundOnceOnlyItsLightQueueKeepsIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		const light = "%LMQ%ann"
 		r := newJobPool(t, smallBroker(t), pocketmq.ConsumerConfig{})
 		other := r.cfg
 		other.Group, other.Handler = "other", func(context.Context, []*pocketmq.MessageExt) error { return nil }
-		consumer(t, r.c, other)
-		r.cfg.Subscriptions, r.cfg.LightParent = all(light), "T"
+		rig.Consumer(t, r.c, other)
+		r.cfg.Subscriptions, r.cfg.LightParent = rig.All(light), "T"
 		co := r.start()
 		toLight := func(m *pocketmq.Message) { m.LightQueues = []string{light} }
 		r.send("", toLight, "start")
@@ -369,7 +370,7 @@ func noise(n int) []byte {
 }
 
 func TestOneJobIsChangedAtAFullBroker(t *testing.T) {
-	eachInBubble(t, plainPools(), func(t *testing.T, cfg pocketmq.ConsumerConfig) {
+	rig.EachInBubble(t, plainPools(), func(t *testing.T, cfg pocketmq.ConsumerConfig) {
 		r := newJobPool(t, smallBroker(t), cfg)
 		co := r.start()
 		for _, key := range []string{"fail-1", "fail-2", "level-1", "level-2"} {
@@ -395,7 +396,7 @@ func TestOneJobIsChangedAtAFullBroker(t *testing.T) {
 }
 
 func TestOneJobIsGivenUpFarBehindTheWorkers(t *testing.T) {
-	eachInBubble(t, plainPools(), func(t *testing.T, cfg pocketmq.ConsumerConfig) {
+	rig.EachInBubble(t, plainPools(), func(t *testing.T, cfg pocketmq.ConsumerConfig) {
 		r := newJobPool(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, cfg)
 		co := r.start()
 		r.send("ann", nil, "start")
@@ -421,13 +422,13 @@ func TestOneJobIsGivenUpFarBehindTheWorkers(t *testing.T) {
 }
 
 func TestOneJobIsNotChangedWhereThatWouldBeFalse(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		r := newJobPool(t, pocketmq.ClusterConfig{Transport: over}, pocketmq.ConsumerConfig{Pop: true})
 		ctx, a := t.Context(), r.admin
 		r.start()
 		ordered := r.cfg
 		ordered.Group, ordered.Pop, ordered.Orderly = "ordered", false, true
-		consumer(t, r.c, ordered)
+		rig.Consumer(t, r.c, ordered)
 		time.Sleep(time.Second)
 		r.send("", nil, "fail", "hang", "die")
 		r.send("", inFiveHours, "timer")
@@ -460,7 +461,7 @@ func TestOneJobIsNotChangedWhereThatWouldBeFalse(t *testing.T) {
 }
 
 func TestOneJobAtABrokerThatLacksTheRequests(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newJobPool(t, pocketmq.ClusterConfig{}, pocketmq.ConsumerConfig{Pop: true})
 		ctx, a := t.Context(), r.admin
 		r.start()
@@ -475,7 +476,7 @@ func TestOneJobAtABrokerThatLacksTheRequests(t *testing.T) {
 
 		lacksKey := pocketmq.Fault{Code: protocol.CodeListJobs, Group: "g", Err: protocol.Errorf(protocol.InvalidParameter, "no such state")}
 		r.c.Inject(lacksKey) // as the previous release responds
-		assert.ErrorIs(t, second(a.FindJobs(ctx, "g", "fail")), pocketmq.ErrNotSupported)
+		assert.ErrorIs(t, rig.ErrorOf(a.FindJobs(ctx, "g", "fail")), pocketmq.ErrNotSupported)
 		deliveries, err := a.Deliveries(ctx, job.MessageExt)
 		require.NoError(t, err)
 		assert.Equal(t, []pocketmq.Delivery{{Group: "g", State: "retrying", Failures: 1, Due: job.Due, LastError: "busy"}}, deliveries)
@@ -483,17 +484,17 @@ func TestOneJobAtABrokerThatLacksTheRequests(t *testing.T) {
 }
 
 func TestOneJobNeedsThePermissionsOfItsGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		account := func(name, topic, group string) acl.Account {
 			key := acl.NewCredentials(name, "secret")
 			return acl.Account{AccessKey: name, SecretKey: key.SecretKey, Topics: map[string]acl.Perm{topic: acl.Sub}, Groups: map[string]acl.Perm{group: acl.Sub}}
 		}
 		accounts := []acl.Account{account("otherGroup", "T", "h"), account("otherTopic", "U", "g"), account("worker", "T", "g")}
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, ACL: &acl.Config{Accounts: accounts}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, ACL: &acl.Config{Accounts: accounts}})
 		ctx := t.Context()
 		r := &jobPool{t: t, c: c, admin: c.Admin()}
 		worker := acl.NewCredentials("worker", "secret")
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Pop: true, Handler: r.handle, Credentials: worker})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Pop: true, Handler: r.handle, Credentials: worker})
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Keys: []string{"fail"}, Body: []byte("x")})
 		r.ran()
 		job := r.job("fail")
@@ -522,19 +523,19 @@ func TestOneJobNeedsThePermissionsOfItsGroup(t *testing.T) {
 }
 
 func TestOneJobThatHasRunEarlyCannotBeRecalled(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newJobPool(t, pocketmq.ClusterConfig{}, pocketmq.ConsumerConfig{Pop: true})
 		r.start()
 		early, cancelled := r.send("", inFiveHours, "early"), r.send("", inFiveHours, "cancelled")
 		r.runNow("early")
 		r.cancel("cancelled")
-		assert.ErrorIs(t, second(r.p.Recall(t.Context(), "T", early.RecallHandle)), pocketmq.ErrIllegalOperation)
-		assert.NoError(t, second(r.p.Recall(t.Context(), "T", cancelled.RecallHandle)))
+		assert.ErrorIs(t, rig.ErrorOf(r.p.Recall(t.Context(), "T", early.RecallHandle)), pocketmq.ErrIllegalOperation)
+		assert.NoError(t, rig.ErrorOf(r.p.Recall(t.Context(), "T", cancelled.RecallHandle)))
 	})
 }
 
 func TestOneJobIsSkippedWithItsQueueAndOffset(t *testing.T) {
-	eachInBubble(t, map[string]string{"plain": "", "in a namespace": "ns"}, func(t *testing.T, namespace string) {
+	rig.EachInBubble(t, map[string]string{"plain": "", "in a namespace": "ns"}, func(t *testing.T, namespace string) {
 		r := newJobPool(t, pocketmq.ClusterConfig{}, pocketmq.ConsumerConfig{LiteTopics: true, Namespace: namespace})
 		r.start()
 		r.send("ann", nil, "fail", "next")
@@ -550,7 +551,7 @@ func TestOneJobIsSkippedWithItsQueueAndOffset(t *testing.T) {
 }
 
 func TestOneJobHasNoFailureForItsResend(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newJobPool(t, pocketmq.ClusterConfig{}, pocketmq.ConsumerConfig{})
 		r.cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			if m.ReconsumeTimes == 0 {
@@ -577,7 +578,7 @@ func TestOneJobCostsTheSameBesideManyRetries(t *testing.T) {
 	for name, cfg := range plainPools() {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newJobPool(t, pocketmq.ClusterConfig{Groups: pair(0, pocketmq.BrokerConfig{MaxLightQueues: 200_000})}, cfg)
+				r := newJobPool(t, pocketmq.ClusterConfig{Groups: rig.Pair(0, pocketmq.BrokerConfig{MaxLightQueues: 200_000})}, cfg)
 				r.start()
 				sent := 0
 				costBeside := func(retries int) (lookup, deliveries float64) {
@@ -588,7 +589,7 @@ func TestOneJobCostsTheSameBesideManyRetries(t *testing.T) {
 					counts, err := r.admin.JobCounts(t.Context(), "g")
 					require.NoError(t, err)
 					require.Equal(t, pocketmq.JobCounts{Retrying: int64(retries)}, counts)
-					m, err := r.admin.MessageAt(t.Context(), queue("T", "broker-a", 0), 50)
+					m, err := r.admin.MessageAt(t.Context(), rig.Queue("T", "broker-a", 0), 50)
 					require.NoError(t, err)
 					lookup = testing.AllocsPerRun(20, func() { r.job("fail-50"); r.job("level-51") })
 					deliveries = testing.AllocsPerRun(20, func() {

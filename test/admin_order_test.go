@@ -21,6 +21,7 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // sentTo sends n messages and returns which brokers took them.
@@ -28,7 +29,7 @@ func sentTo(t testing.TB, p *pocketmq.Producer, topic string, n int) []string {
 	t.Helper()
 	brokers := make(map[string]bool)
 	for range n {
-		res, err := p.Send(context.Background(), text(topic, "x"))
+		res, err := p.Send(context.Background(), rig.Text(topic, "x"))
 		require.NoError(t, err)
 		brokers[res.Queue.BrokerName] = true
 	}
@@ -47,16 +48,16 @@ func permsOf(t testing.TB, c *pocketmq.Cluster, topic string) map[string]pocketm
 }
 
 func TestProducersLeaveABrokerWithoutWritePermissionAtTheNextRouteRefresh(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, OnEvent: events.add})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, OnEvent: events.Add})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		start := time.Now()
 		require.Equal(t, []string{"a", "b"}, sentTo(t, p, "T", 8))
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("1")})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("1")})
 
-		sleepUntil(start.Add(12 * time.Second))
+		rig.SleepUntil(start.Add(12 * time.Second))
 		changes := []int64{c.NameServer(0).Status().RouteChanges, c.NameServer(1).Status().RouteChanges}
 		require.NoError(t, c.Admin().WipeWritePerm(t.Context(), "a"))
 		assert.Equal(t, start.Add(12*time.Second), time.Now())
@@ -65,36 +66,36 @@ func TestProducersLeaveABrokerWithoutWritePermissionAtTheNextRouteRefresh(t *tes
 			assert.Greater(t, c.NameServer(i).Status().RouteChanges, changes[i], "every name server")
 		}
 		synctest.Wait()
-		last := eventsOf[pocketmq.RouteChanged](&events)
+		last := rig.EventsOf[pocketmq.RouteChanged](&events)
 		assert.Contains(t, last[len(last)-1].Topics, "T")
 
-		sleepUntil(start.Add(30*time.Second - 1))
+		rig.SleepUntil(start.Add(30*time.Second - 1))
 		assert.Equal(t, []string{"a", "b"}, sentTo(t, p, "T", 8), "the broker takes what it is sent")
-		sleepUntil(start.Add(30 * time.Second))
+		rig.SleepUntil(start.Add(30 * time.Second))
 		assert.Equal(t, []string{"b"}, sentTo(t, p, "T", 8), "in the instant of the refresh")
 		queues, err := p.Queues(t.Context(), "T")
 		require.NoError(t, err)
-		assert.Equal(t, []pocketmq.MessageQueue{queue("T", "b", 0), queue("T", "b", 1)}, queues)
+		assert.Equal(t, []pocketmq.MessageQueue{rig.Queue("T", "b", 0), rig.Queue("T", "b", 1)}, queues)
 		synctest.Wait()
-		assert.Len(t, in.arrivals(), 24, "what it holds is consumed")
+		assert.Len(t, in.Arrivals(), 24, "what it holds is consumed")
 
 		// Periodic registrations, topics and groups that come meanwhile change nothing.
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "new", ReadQueues: 1}))
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "h", Subscriptions: all("T"), Handler: in.handler("2")})
-		sleepUntil(start.Add(100 * time.Second))
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "h", Subscriptions: rig.All("T"), Handler: in.Handler("2")})
+		rig.SleepUntil(start.Add(100 * time.Second))
 		assert.Equal(t, map[string]pocketmq.Perm{"a": 4, "b": 6}, permsOf(t, c, "T"))
 		assert.Equal(t, map[string]pocketmq.Perm{"a": 6, "b": 6}, permsOf(t, c, "new"))
 
 		require.NoError(t, c.Admin().AddWritePerm(t.Context(), "a"))
 		assert.Equal(t, map[string]pocketmq.Perm{"a": 6, "b": 6}, permsOf(t, c, "T"))
-		sleepUntil(start.Add(120 * time.Second))
+		rig.SleepUntil(start.Add(120 * time.Second))
 		assert.Equal(t, []string{"a", "b"}, sentTo(t, p, "T", 8))
 	})
 }
 
 func TestWipedPermissionEndsWithABrokerRestart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2, "U": 2}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2, "U": 2}})
 		require.NoError(t, c.Admin().WipeWritePerm(t.Context(), "a"))
 		// A change of the topic itself brings back its permission, and its only.
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 3}))
@@ -107,8 +108,8 @@ func TestWipedPermissionEndsWithABrokerRestart(t *testing.T) {
 }
 
 func TestWritePermissionOfAnUnknownBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2})
 		for what, f := range map[string]func(context.Context, string) error{
 			"wipe write permission of brokr-a": c.Admin().WipeWritePerm, "add write permission of brokr-a": c.Admin().AddWritePerm,
 		} {
@@ -117,7 +118,7 @@ func TestWritePermissionOfAnUnknownBroker(t *testing.T) {
 			assert.ErrorContains(t, err, what+`: no name server knows a topic of broker group "brokr-a"`)
 		}
 		require.NoError(t, c.KillNameServer(1))
-		sleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
+		rig.SleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
 		err := c.Admin().WipeWritePerm(t.Context(), "broker-a")
 		require.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		assert.ErrorContains(t, err, c.NameServerAddrs()[1])
@@ -145,8 +146,8 @@ func flagged(t testing.TB, c *pocketmq.Cluster, broker, topic string) bool {
 }
 
 func TestAnOrderedTopicKeepsItsQueuesWhateverHappens(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b")})
 		ctx := t.Context()
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 4, WriteQueues: 2, Order: true}))
 		route, err := c.Admin().Route(ctx, "T")
@@ -160,14 +161,14 @@ func TestAnOrderedTopicKeepsItsQueuesWhateverHappens(t *testing.T) {
 		assert.True(t, flagged(t, c, "a", "T"))
 		assert.True(t, flagged(t, c, "b", "T"))
 
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, SendTimeout: time.Second})
-		want := []pocketmq.MessageQueue{queue("T", "a", 0), queue("T", "a", 1), queue("T", "b", 0), queue("T", "b", 1)}
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, SendTimeout: time.Second})
+		want := []pocketmq.MessageQueue{rig.Queue("T", "a", 0), rig.Queue("T", "a", 1), rig.Queue("T", "b", 0), rig.Queue("T", "b", 1)}
 		queues, err := p.Queues(ctx, "T")
 		require.NoError(t, err)
 		assert.Equal(t, want, queues)
 		keys := make(map[string]pocketmq.MessageQueue)
 		for i := range 20 {
-			m := text("T", "x")
+			m := rig.Text("T", "x")
 			m.ShardingKey = fmt.Sprint("key ", i)
 			res, err := p.Send(ctx, m)
 			require.NoError(t, err)
@@ -178,7 +179,7 @@ func TestAnOrderedTopicKeepsItsQueuesWhateverHappens(t *testing.T) {
 			require.NoError(t, err)
 			assert.Equal(t, want, queues, what)
 			for key, q := range keys {
-				m := text("T", "x")
+				m := rig.Text("T", "x")
 				m.ShardingKey = key
 				res, err := p.Send(ctx, m)
 				if q.BrokerName == "b" && what == "a broker is down" {
@@ -209,8 +210,8 @@ func TestAnOrderedTopicKeepsItsQueuesWhateverHappens(t *testing.T) {
 }
 
 func TestOrderOfSomeBrokersIsMergedIntoThatOfTheOthers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b", "c")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b", "c")})
 		ctx := t.Context()
 		for _, step := range []struct {
 			order   bool
@@ -255,8 +256,8 @@ func TestOrderOfSomeBrokersIsMergedIntoThatOfTheOthers(t *testing.T) {
 func TestAnUpdateAddsNoBrokerGroupToAnOrderThatWasRemoved(t *testing.T) {
 	for want, removals := range map[string][][]string{"": {nil}, "b:2;c:2": {{"a"}}, "c:2": {{"b"}, {"a"}}} {
 		t.Run("remaining "+want, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c")})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c")})
 				ctx, admin := t.Context(), c.Admin()
 				require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Order: true}))
 				for _, brokers := range removals {
@@ -276,8 +277,8 @@ func TestAnUpdateAddsNoBrokerGroupToAnOrderThatWasRemoved(t *testing.T) {
 func TestAGroupThatMissedTheRemovalOfAnOrderDoesNotBringItBack(t *testing.T) {
 	for _, missed := range []string{"stopped", "refused"} {
 		t.Run(missed, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
 				ctx, admin := t.Context(), c.Admin()
 				unorder := func(broker string) error {
 					return admin.UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Order: new(false), Brokers: []string{broker}})
@@ -305,8 +306,8 @@ func TestAGroupThatMissedTheRemovalOfAnOrderDoesNotBringItBack(t *testing.T) {
 }
 
 func TestANewOrderHasTheStoppedGroupsOfItsTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c")})
 		ctx, admin := t.Context(), c.Admin()
 		require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Brokers: []string{"a", "b"}}))
 		require.NoError(t, errors.Join(c.Kill("b", 0), c.Kill("c", 0)))
@@ -326,13 +327,13 @@ func TestANewOrderHasTheStoppedGroupsOfItsTopic(t *testing.T) {
 }
 
 func TestAnUpdateOfOtherSettingsMovesNoKey(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 2}}
-		c, ctx := run(t, cfg), t.Context()
+		c, ctx := rig.Run(t, cfg), t.Context()
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Order: new(true)}))
-		stop(t, c)
+		rig.Stop(t, c)
 		cfg.Topics = map[string]int{"T": 4}
-		c = run(t, cfg)
+		c = rig.Run(t, cfg)
 		orderAfter := func(u pocketmq.TopicUpdate) string {
 			require.NoError(t, c.Admin().UpdateTopic(ctx, "T", u))
 			route, err := c.Admin().Route(ctx, "T")
@@ -345,13 +346,13 @@ func TestAnUpdateOfOtherSettingsMovesNoKey(t *testing.T) {
 }
 
 func TestANewNameServerOfAClusterHasTheOrders(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir()}
-		c := run(t, cfg)
+		c := rig.Run(t, cfg)
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Order: true}))
-		stop(t, c)
+		rig.Stop(t, c)
 		cfg.NameServers = 2
-		c = run(t, cfg)
+		c = rig.Run(t, cfg)
 		require.NoError(t, c.KillNameServer(0))
 		require.NoError(t, c.AddNameServer(t.Context()))
 		for _, i := range []int{1, 2} {
@@ -362,8 +363,8 @@ func TestANewNameServerOfAClusterHasTheOrders(t *testing.T) {
 }
 
 func TestDeletedTopicIsNoLongerOrdered(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2})
 		ctx := t.Context()
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Order: true}))
 		require.NoError(t, c.Admin().DeleteTopic(ctx, "T"))
@@ -371,7 +372,7 @@ func TestDeletedTopicIsNoLongerOrdered(t *testing.T) {
 			_, err := getKV(dialNameServer(t, c, i), protocol.NamespaceOrderTopic, "T")
 			assert.ErrorIs(t, err, pocketmq.ErrNotFound)
 		}
-		_, err := producer(t, c, pocketmq.ProducerConfig{}).Send(ctx, text("T", "created again by a send"))
+		_, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(ctx, rig.Text("T", "created again by a send"))
 		require.NoError(t, err)
 		route, err := c.Admin().Route(ctx, "T")
 		require.NoError(t, err)
@@ -383,43 +384,43 @@ func TestDeletedTopicIsNoLongerOrdered(t *testing.T) {
 // An order that another tool stores at a name server is in the routes at once, and reaches brokers
 // in the response to their next registration.
 func TestBrokersLearnOfOrderedTopicsWhenTheyRegister(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
 		start := time.Now()
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2, "U": 2}, OnEvent: events.add})
-		sleepUntil(start.Add(10 * time.Second))
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2, "U": 2}, OnEvent: events.Add})
+		rig.SleepUntil(start.Add(10 * time.Second))
 		conn := dialNameServer(t, c, 0)
 		putKV(t, conn, protocol.NamespaceOrderTopic, "T", "broker-a:2")
 		putKV(t, conn, protocol.NamespaceOrderTopic, "unknown", "broker-a:2")
 		putKV(t, conn, "OTHER", "U", "broker-a:2")
 		synctest.Wait()
-		changed := eventsOf[pocketmq.RouteChanged](&events)
+		changed := rig.EventsOf[pocketmq.RouteChanged](&events)
 		assert.Equal(t, []string{"T"}, changed[len(changed)-1].Topics)
 		n := len(changed)
 		putKV(t, conn, protocol.NamespaceOrderTopic, "T", "broker-a:2")
 		synctest.Wait()
-		assert.Len(t, eventsOf[pocketmq.RouteChanged](&events), n, "the same value changes nothing")
+		assert.Len(t, rig.EventsOf[pocketmq.RouteChanged](&events), n, "the same value changes nothing")
 		route, err := c.Admin().Route(t.Context(), "T")
 		require.NoError(t, err)
 		assert.Equal(t, "broker-a:2", route.OrderConf)
 
 		assert.False(t, flagged(t, c, "broker-a", "T"))
-		sleepUntil(start.Add(30 * time.Second))
+		rig.SleepUntil(start.Add(30 * time.Second))
 		assert.True(t, flagged(t, c, "broker-a", "T"), "the next registration")
 		assert.False(t, flagged(t, c, "broker-a", "U"))
-		n = len(eventsOf[pocketmq.RouteChanged](&events))
-		sleepUntil(start.Add(100 * time.Second))
-		assert.Len(t, eventsOf[pocketmq.RouteChanged](&events), n, "the mark changes no route")
+		n = len(rig.EventsOf[pocketmq.RouteChanged](&events))
+		rig.SleepUntil(start.Add(100 * time.Second))
+		assert.Len(t, rig.EventsOf[pocketmq.RouteChanged](&events), n, "the mark changes no route")
 		_, err = conn.DeleteKVConfig(t.Context(), &protocol.DeleteKVConfigRequest{Namespace: protocol.NamespaceOrderTopic, Key: "T"})
 		require.NoError(t, err)
 		synctest.Wait()
-		assert.Len(t, eventsOf[pocketmq.RouteChanged](&events), n+1)
+		assert.Len(t, rig.EventsOf[pocketmq.RouteChanged](&events), n+1)
 	})
 }
 
 func TestOrderThatNoNameServerAcceptedIsAnError(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2})
 		ctx := t.Context()
 		require.NoError(t, c.KillNameServer(1))
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "plain", ReadQueues: 1}), "needs one name server only")
@@ -457,7 +458,7 @@ func carriesPermissions(t *testing.T, cfg pocketmq.ClusterConfig) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*refresh+10*time.Second)
 	defer cancel()
-	c := run(t, cfg)
+	c := rig.Run(t, cfg)
 	require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2}))
 	require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "O", ReadQueues: 2, Order: true}))
 	route, err := c.Admin().Route(ctx, "O")

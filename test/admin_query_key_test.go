@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // keyed is a message with keys.
@@ -40,15 +41,15 @@ func byKey(t testing.TB, c *pocketmq.Cluster, topic, key string, max int) []*poc
 }
 
 func TestMessagesByKeyComeFromAllMastersNewestFirst(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2, "U": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2, "U": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func(q pocketmq.MessageQueue, body string, keys ...string) *pocketmq.SendResult {
 			res, err := p.SendTo(t.Context(), q, keyed(q.Topic, body, keys...))
 			require.NoError(t, err)
 			return res
 		}
-		queues := []pocketmq.MessageQueue{queue("T", "broker-a", 0), queue("T", "broker-b", 0), queue("T", "broker-a", 1), queue("T", "broker-b", 1)}
+		queues := []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-b", 0), rig.Queue("T", "broker-a", 1), rig.Queue("T", "broker-b", 1)}
 		var want []string // oldest first
 		for i := range 20 {
 			body := fmt.Sprint(i)
@@ -56,7 +57,7 @@ func TestMessagesByKeyComeFromAllMastersNewestFirst(t *testing.T) {
 			want = append(want, body)
 			time.Sleep(time.Millisecond)
 		}
-		send(queue("U", "broker-a", 0), "of another topic", "order")
+		send(rig.Queue("U", "broker-a", 0), "of another topic", "order")
 		send(queues[0], "of another key", "orders", "orde", "ORDER")
 		slices.Reverse(want)
 
@@ -81,14 +82,14 @@ func TestMessagesByKeyComeFromAllMastersNewestFirst(t *testing.T) {
 			require.NoError(t, c.Kill(b, 0))
 			require.NoError(t, c.Restart(t.Context(), b, 0))
 		}
-		sleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
+		rig.SleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
 		ask("after a crash")
-		check(t, c)
+		rig.Check(t, c)
 		for _, b := range []string{"broker-a", "broker-b"} {
 			require.NoError(t, c.Broker(b, 0).Close())
 			require.NoError(t, c.Restart(t.Context(), b, 0))
 		}
-		sleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
+		rig.SleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
 		ask("after a close")
 
 		_, err := c.Admin().MessagesByKey(t.Context(), "nothing", "order", time.Time{}, time.Time{}, 0)
@@ -97,9 +98,9 @@ func TestMessagesByKeyComeFromAllMastersNewestFirst(t *testing.T) {
 }
 
 func TestMessagesByKeyOfARangeIncludeBothMilliseconds(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var at []time.Time
 		for i := range 10 {
 			_, err := p.Send(t.Context(), keyed("T", fmt.Sprint(i), "k"))
@@ -128,15 +129,15 @@ func TestMessagesByKeyOfARangeIncludeBothMilliseconds(t *testing.T) {
 // A response holds at most 64 messages and some MiB. The query still returns up to max, even if one
 // millisecond holds more than one response.
 func TestMessagesByKeyPagePastTheResponseLimit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
 		var want []string // newest first; time stands still: brokers in their order, and each from its end
 		for _, b := range []string{"broker-a", "broker-b"} {
 			var bodies []string
 			for i := range 150 {
 				bodies = append(bodies, fmt.Sprintf("%s %d", b, i))
-				_, err := p.SendTo(t.Context(), queue("T", b, 0), keyed("T", bodies[i], "many"))
+				_, err := p.SendTo(t.Context(), rig.Queue("T", b, 0), keyed("T", bodies[i], "many"))
 				require.NoError(t, err)
 			}
 			slices.Reverse(bodies)
@@ -155,10 +156,10 @@ func TestMessagesByKeyPagePastTheResponseLimit(t *testing.T) {
 		for i := range 7 {
 			m := keyed("T", "", "large")
 			m.Body = append([]byte{byte(i)}, large...)
-			_, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), m)
+			_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), m)
 			require.NoError(t, err)
 		}
-		resp, err := dial(t, c, "broker-a").QueryMessage(t.Context(), &protocol.QueryMessageRequest{Topic: "T", Key: "large", MaxMessages: 64})
+		resp, err := rig.Dial(t, c, "broker-a").QueryMessage(t.Context(), &protocol.QueryMessageRequest{Topic: "T", Key: "large", MaxMessages: 64})
 		require.NoError(t, err)
 		assert.Len(t, resp.Records, 3, "of one response")
 		assert.True(t, resp.More)
@@ -172,9 +173,9 @@ func TestMessagesByKeyPagePastTheResponseLimit(t *testing.T) {
 
 // A broker that does not know Below, as RocketMQ's, searches by time only.
 func TestMessagesByKeyTerminateAtABrokerWithoutBelow(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, NameServers: 1})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, NameServers: 1})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 200 {
 			_, err := p.Send(t.Context(), keyed("T", fmt.Sprint(i), "k"))
 			require.NoError(t, err)
@@ -224,9 +225,9 @@ func (c *forgetfulConn) QueryMessage(ctx context.Context, q *protocol.QueryMessa
 }
 
 func TestKeysWithEqualHashesAreDistinguished(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for _, key := range []string{"AaAa", "BBBB", "AaBB", "BBAa"} { // Java's hashCode of all is the same
 			_, err := p.Send(t.Context(), keyed("T", key, key, "all"))
 			require.NoError(t, err)
@@ -239,16 +240,16 @@ func TestKeysWithEqualHashesAreDistinguished(t *testing.T) {
 }
 
 func TestMessageByUniqueKeyFindsEveryMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1, "U": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1, "U": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		want := make(map[string]*pocketmq.SendResult) // by message id
-		queues := []pocketmq.MessageQueue{queue("T", "broker-a", 0), queue("T", "broker-b", 0)}
+		queues := []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-b", 0)}
 		results, _ := sendEach(t, p, 20, time.Millisecond, queues...)
 		for _, res := range results {
 			want[res.MsgID] = res
 		}
-		batch, err := p.SendBatch(t.Context(), []*pocketmq.Message{text("T", "0"), text("T", "1"), text("T", "2")})
+		batch, err := p.SendBatch(t.Context(), []*pocketmq.Message{rig.Text("T", "0"), rig.Text("T", "1"), rig.Text("T", "2")})
 		require.NoError(t, err)
 
 		ask := func(when string) {
@@ -272,7 +273,7 @@ func TestMessageByUniqueKeyFindsEveryMessage(t *testing.T) {
 			require.NoError(t, c.Kill(b, 0))
 			require.NoError(t, c.Restart(t.Context(), b, 0))
 		}
-		sleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
+		rig.SleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
 		ask("after a crash")
 
 		id := results[0].MsgID
@@ -297,12 +298,12 @@ func TestMessageByUniqueKeyFindsEveryMessage(t *testing.T) {
 
 // A send whose response was lost is stored twice under one id.
 func TestMessageByUniqueKeyOfSeveralCopiesIsTheOldest(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second, AttemptTimeout: time.Second})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second, AttemptTimeout: time.Second})
 		lost := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Times: 1, DropReply: true})
 		began := time.Now()
-		res, err := p.Send(t.Context(), text("T", "x"))
+		res, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		require.Equal(t, 1, lost.Hits())
 		m, err := c.Admin().MessageByUniqueKey(t.Context(), "T", res.MsgID)
@@ -323,12 +324,12 @@ func TestMessageByUniqueKeyOfSeveralCopiesIsTheOldest(t *testing.T) {
 }
 
 func TestQueriesByKeyWithABrokerThatFails(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		onA, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), keyed("T", "a", "k"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		onA, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), keyed("T", "a", "k"))
 		require.NoError(t, err)
-		onB, err := p.SendTo(t.Context(), queue("T", "broker-b", 0), keyed("T", "b", "k"))
+		onB, err := p.SendTo(t.Context(), rig.Queue("T", "broker-b", 0), keyed("T", "b", "k"))
 		require.NoError(t, err)
 		for name, fault := range map[string]struct {
 			f  pocketmq.Fault
@@ -356,8 +357,8 @@ func TestQueriesByKeyWithABrokerThatFails(t *testing.T) {
 }
 
 func TestImpossibleQueriesAreRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		now := time.Now()
 		for what, ask := range map[string]func() ([]*pocketmq.MessageExt, error){
 			"an empty key": func() ([]*pocketmq.MessageExt, error) {
@@ -383,20 +384,20 @@ func TestImpossibleQueriesAreRefused(t *testing.T) {
 
 // Third-party tools get the newest matches, oldest first.
 func TestBrokerResponseToAQueryByKey(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		const n = 100
 		for i := range n {
 			_, err := p.Send(t.Context(), keyed("T", fmt.Sprint(i), "k"))
 			require.NoError(t, err)
 			time.Sleep(time.Millisecond)
 		}
-		last, err := p.Send(t.Context(), text("T", "last"))
+		last, err := p.Send(t.Context(), rig.Text("T", "last"))
 		require.NoError(t, err)
 		_, end, err := message.ParseOffsetMsgID(last.OffsetMsgID)
 		require.NoError(t, err)
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		ask := func(most int, unique bool) []int64 {
 			resp, err := conn.QueryMessage(t.Context(), &protocol.QueryMessageRequest{Topic: "T", Key: "k", MaxMessages: most, Unique: unique})
 			require.NoError(t, err)
@@ -433,10 +434,10 @@ func TestBrokerResponseToAQueryByKey(t *testing.T) {
 // Messages lost to a power cut are not found by any key or ID. The messages that take their
 // positions are found by their own.
 func TestQueriesAfterAPowerCut(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
 		kept, _ := sendEach(t, p, 10, time.Millisecond, q)
 		time.Sleep(2 * time.Second) // synced
 		lost, _ := sendEach(t, p, 5, time.Millisecond, q)

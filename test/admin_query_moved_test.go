@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // moveKept lets retention delete all present files, so that it moves every kept message.
@@ -23,7 +24,7 @@ func (r *retentionRig) moveKept() {
 	for i := 0; r.c.Master("broker-a").Status().MinPosition <= end; i++ {
 		require.Less(r.t, i, 5, "the files are not deleted")
 		r.noise(100)
-		time.Sleep(pastRetention)
+		time.Sleep(rig.PastRetention)
 	}
 }
 
@@ -31,7 +32,7 @@ func TestEveryIDOfAMovedMessageKeepsWorking(t *testing.T) {
 	t.Parallel()
 	for layout, groups := range map[string]pocketmq.BrokerGroup{"alone": {}, "failover": {Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true}}} {
 		t.Run(layout, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				groups.Config.KeepUnconsumed = true
 				r := newRetentionRig(t, groups.Config, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = groups.Slaves })
 				ctx, admin, dlq := t.Context(), r.c.Admin(), message.DLQTopic("g")
@@ -52,13 +53,13 @@ func TestEveryIDOfAMovedMessageKeepsWorking(t *testing.T) {
 				}
 				require.Len(t, seen, 6)
 
-				var in inbox
-				member := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("g")})
+				var in rig.Inbox
+				member := rig.Consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("g")})
 				if master := r.c.Master("broker-a").ID(); groups.Slaves > 0 {
 					require.NoError(t, r.c.Elect(ctx, "broker-a", (master+1)%3))
 					time.Sleep(time.Minute)
 				}
-				conn := dialMember(t, r.c, "broker-a", r.c.Master("broker-a").ID())
+				conn := rig.DialMember(t, r.c, "broker-a", r.c.Master("broker-a").ID())
 				for i, m := range seen {
 					byID, err := admin.MessageByID(ctx, m.OffsetMsgID)
 					if assert.NoError(t, err, i) {
@@ -69,14 +70,14 @@ func TestEveryIDOfAMovedMessageKeepsWorking(t *testing.T) {
 					assert.NoError(t, err, i)
 				}
 				time.Sleep(10 * time.Second)
-				assert.Len(t, in.bodies(), 2*len(seen))
+				assert.Len(t, in.Bodies(), 2*len(seen))
 			})
 		})
 	}
 }
 
 func TestAQueryByKeyPagesThroughMovedAndNewMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true})
 		r.consume(pocketmq.ConsumerConfig{Group: "g"})
 		var ids []string
@@ -103,9 +104,9 @@ func TestAQueryByKeyPagesThroughMovedAndNewMessages(t *testing.T) {
 }
 
 func TestAPoppedMessageThatWasMovedKeepsItsIDAndNoFiles(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true}, inDir(t))
-		co, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+		co, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset})
 		require.NoError(t, err)
 		sent := r.send("T", 0, 1, 0)[0]
 		for range 2 {
@@ -120,12 +121,12 @@ func TestAPoppedMessageThatWasMovedKeepsItsIDAndNoFiles(t *testing.T) {
 }
 
 func TestAStateRecordIsNoMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: pair(2, pocketmq.BrokerConfig{Failover: true})})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Pair(2, pocketmq.BrokerConfig{Failover: true})})
 		ctx := t.Context()
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1, WriteQueues: 1}))
-		sent := mqtest.Publish(t, c, text("T", "x"))[0]
-		co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+		sent := mqtest.Publish(t, c, rig.Text("T", "x"))[0]
+		co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset})
 		require.NoError(t, err)
 		_, err = co.Receive(ctx, 1, time.Hour)
 		require.NoError(t, err)
@@ -134,7 +135,7 @@ func TestAStateRecordIsNoMessage(t *testing.T) {
 		host, position, err := message.ParseOffsetMsgID(sent.OffsetMsgID)
 		require.NoError(t, err)
 		master := c.Master("broker-a")
-		conn, end := dialMember(t, c, "broker-a", master.ID()), master.Status().WrittenPosition
+		conn, end := rig.DialMember(t, c, "broker-a", master.ID()), master.Status().WrittenPosition
 		require.GreaterOrEqual(t, end, int64(4))
 		for at := int64(1); at <= end; at++ {
 			if at == position {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestLookupsFindAMessageAtAnyMember(t *testing.T) {
@@ -36,14 +37,14 @@ func TestLookupsFindAMessageAtAnyMember(t *testing.T) {
 		"a busy master":          {false, failing(pocketmq.Fault{Err: protocol.Errorf(protocol.SystemBusy, "busy")}), pocketmq.ErrBrokerBusy},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{
 					{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication, Failover: tc.failover}}, {Name: "broker-b"},
 				}})
-				p := producer(t, c, pocketmq.ProducerConfig{})
-				_, err := p.SendTo(t.Context(), queue("T", "broker-b", 0), text("T", "at the same position"))
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+				_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-b", 0), rig.Text("T", "at the same position"))
 				require.NoError(t, err)
-				sent, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), keyed("T", "wanted", "k"))
+				sent, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), keyed("T", "wanted", "k"))
 				require.NoError(t, err)
 				time.Sleep(time.Minute) // the slaves register the topic
 				tc.fail(t, c)

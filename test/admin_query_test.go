@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // sendEach sends one message to each queue in turn, n times, d apart, and
@@ -24,7 +25,7 @@ func sendEach(t testing.TB, p *pocketmq.Producer, n int, d time.Duration, queues
 	t.Helper()
 	for i := range n {
 		for _, q := range queues {
-			m := text(q.Topic, "%d", i)
+			m := rig.Text(q.Topic, "%d", i)
 			m.Keys = []string{fmt.Sprintf("key-%d", i)}
 			res, err := p.SendTo(context.Background(), q, m)
 			require.NoError(t, err)
@@ -36,12 +37,12 @@ func sendEach(t testing.TB, p *pocketmq.Producer, n int, d time.Duration, queues
 }
 
 func TestMessageByIDFindsEveryMessageOnEveryBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2, "U": 1},
 		})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		queues := []pocketmq.MessageQueue{queue("T", "broker-a", 0), queue("T", "broker-a", 1), queue("T", "broker-b", 1), queue("U", "broker-b", 0)}
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		queues := []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 1), rig.Queue("T", "broker-b", 1), rig.Queue("U", "broker-b", 0)}
 		results, at := sendEach(t, p, 50, 7*time.Millisecond, queues...)
 		ask := func(when string) {
 			for i, res := range results {
@@ -63,7 +64,7 @@ func TestMessageByIDFindsEveryMessageOnEveryBroker(t *testing.T) {
 			require.NoError(t, c.Kill(b, 0))
 			require.NoError(t, c.Restart(t.Context(), b, 0))
 		}
-		sleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
+		rig.SleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
 		ask("after a crash")
 
 		lower, err := c.Admin().MessageByID(t.Context(), strings.ToLower(results[3].OffsetMsgID))
@@ -73,12 +74,12 @@ func TestMessageByIDFindsEveryMessageOnEveryBroker(t *testing.T) {
 }
 
 func TestMessageByIDFindsEachMessageOfABatch(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var batch []*pocketmq.Message
 		for i := range 10 {
-			batch = append(batch, text("T", "%d", i))
+			batch = append(batch, rig.Text("T", "%d", i))
 		}
 		res, err := p.SendBatch(t.Context(), batch)
 		require.NoError(t, err)
@@ -95,12 +96,12 @@ func TestMessageByIDFindsEachMessageOfABatch(t *testing.T) {
 }
 
 func TestMessageByIDOfACompressedMessageIsInflated(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		body := strings.Repeat("tea ", 10_000)
 		for _, how := range []pocketmq.Compression{pocketmq.Zlib, pocketmq.LZ4, pocketmq.Zstd} {
-			p := producer(t, c, pocketmq.ProducerConfig{Compression: how})
-			res, err := p.Send(t.Context(), text("T", "%s", body))
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{Compression: how})
+			res, err := p.Send(t.Context(), rig.Text("T", "%s", body))
 			require.NoError(t, err)
 			m, err := c.Admin().MessageByID(t.Context(), res.OffsetMsgID)
 			require.NoError(t, err)
@@ -113,17 +114,17 @@ func TestMessageByIDOfACompressedMessageIsInflated(t *testing.T) {
 // An id names an address and a position. A record stored under another address does not match,
 // whatever its position.
 func TestMessageByIDReturnsNoOtherMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		start := func(addr string) *pocketmq.Cluster {
-			return run(t, pocketmq.ClusterConfig{
+			return rig.Run(t, pocketmq.ClusterConfig{
 				Dir: dir, Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Addrs: []string{addr}}},
 			})
 		}
 		c := start("127.1.0.50:10911")
-		old, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "old"))
+		old, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "old"))
 		require.NoError(t, err)
-		stop(t, c)
+		rig.Stop(t, c)
 
 		c = start("127.1.0.60:10911")
 		moved, err := c.Admin().MessageByID(t.Context(), old.OffsetMsgID)
@@ -138,7 +139,7 @@ func TestMessageByIDReturnsNoOtherMessage(t *testing.T) {
 		assert.ErrorIs(t, err, pocketmq.ErrNotFound, "the place holds a message with another id")
 		assert.ErrorContains(t, err, old.OffsetMsgID)
 
-		fresh, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "new"))
+		fresh, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "new"))
 		require.NoError(t, err)
 		for _, position := range []int64{0, -1, 1 << 40, -1 << 63} {
 			_, err = c.Admin().MessageByID(t.Context(), message.OffsetMsgID(host, position))
@@ -158,21 +159,21 @@ func TestMessageByIDReturnsNoOtherMessage(t *testing.T) {
 }
 
 func TestTopicStatsCountEveryQueueOfEveryMaster(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("broker-a", "broker-b")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("broker-a", "broker-b")})
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 2, WriteQueues: 3}))
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		want := make(map[pocketmq.MessageQueue]pocketmq.QueueStats)
 		for _, b := range []string{"broker-a", "broker-b"} {
 			for id := range 3 { // the third can be written, not read
-				want[queue("T", b, id)] = pocketmq.QueueStats{}
+				want[rig.Queue("T", b, id)] = pocketmq.QueueStats{}
 			}
 		}
 		stats, err := c.Admin().TopicStats(t.Context(), "T")
 		require.NoError(t, err)
 		assert.Equal(t, want, stats, "an empty topic")
 
-		for i, q := range []pocketmq.MessageQueue{queue("T", "broker-a", 0), queue("T", "broker-a", 2), queue("T", "broker-b", 1)} {
+		for i, q := range []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 2), rig.Queue("T", "broker-b", 1)} {
 			_, at := sendEach(t, p, i+3, 1500*time.Microsecond, q)
 			want[q] = pocketmq.QueueStats{MaxOffset: int64(i + 3), LastStoreTime: time.UnixMilli(at[len(at)-1].UnixMilli())}
 		}
@@ -192,13 +193,13 @@ func TestTopicStatsCountEveryQueueOfEveryMaster(t *testing.T) {
 }
 
 func TestTopicStatsOfSomeMastersComeWithTheErrorOfTheOthers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		_, _ = sendEach(t, producer(t, c, pocketmq.ProducerConfig{}), 3, 0, queue("T", "broker-a", 0))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		_, _ = sendEach(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 3, 0, rig.Queue("T", "broker-a", 0))
 		known := func(stats map[pocketmq.MessageQueue]pocketmq.QueueStats) {
 			t.Helper()
 			require.Len(t, stats, 1)
-			assert.Equal(t, int64(3), stats[queue("T", "broker-a", 0)].MaxOffset)
+			assert.Equal(t, int64(3), stats[rig.Queue("T", "broker-a", 0)].MaxOffset)
 		}
 
 		h := c.Inject(pocketmq.Fault{Code: protocol.CodeGetTopicStats, Node: "broker-b/0", Topic: "T", Err: &pocketmq.Error{Code: protocol.SystemBusy, Remark: "busy"}})
@@ -229,8 +230,8 @@ func TestTopicStatsOfSomeMastersComeWithTheErrorOfTheOthers(t *testing.T) {
 }
 
 func TestCloseOfTheAdminEndsARunningQuery(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		a := newAdmin(t, c, c.NameServerAddrs()...)
 		c.Inject(pocketmq.Fault{Code: protocol.CodeGetTopicStats, Drop: true})
 		done := make(chan error)
@@ -251,15 +252,15 @@ func TestCloseOfTheAdminEndsARunningQuery(t *testing.T) {
 // The rules of a search, to the millisecond: lower is the first message stored
 // at or after an instant, upper the last one at or before it.
 func TestSearchByTimeIsExactToTheMillisecond(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), Topics: map[string]int{"T": 2},
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10}}},
 		})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		const n = 100
-		_, at := sendEach(t, p, n, 10*time.Millisecond, queue("T", "broker-a", 0))
-		same, _ := sendEach(t, p, 3, 0, queue("T", "broker-a", 0)) // three of one instant
+		_, at := sendEach(t, p, n, 10*time.Millisecond, rig.Queue("T", "broker-a", 0))
+		same, _ := sendEach(t, p, 3, 0, rig.Queue("T", "broker-a", 0)) // three of one instant
 		oneInstant := time.Now()
 		require.Equal(t, int64(n), same[0].QueueOffset)
 
@@ -303,18 +304,18 @@ func TestSearchByTimeIsExactToTheMillisecond(t *testing.T) {
 			assert.Zero(t, earliest(1), "%s: an empty queue", when)
 			assert.Zero(t, earliest(9), "%s: an unknown queue", when)
 		}
-		check(dial(t, c, "broker-a"), "at once")
+		check(rig.Dial(t, c, "broker-a"), "at once")
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		check(dial(t, c, "broker-a"), "after a crash")
+		check(rig.Dial(t, c, "broker-a"), "after a crash")
 	})
 }
 
 func TestFromTimeStartsAtTheFirstMessageOfThatMillisecond(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		queues := []pocketmq.MessageQueue{queue("T", "broker-a", 0), queue("T", "broker-a", 1), queue("T", "broker-b", 0)} // the fourth stays empty
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		queues := []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 1), rig.Queue("T", "broker-b", 0)} // the fourth stays empty
 		_, at := sendEach(t, p, 20, time.Millisecond, queues...)
 		for name, tc := range map[string]struct {
 			from time.Time
@@ -330,20 +331,20 @@ func TestFromTimeStartsAtTheFirstMessageOfThatMillisecond(t *testing.T) {
 			"after the last":       {at[19*len(queues)].Add(time.Millisecond), 20},
 			"in the future":        {at[19*len(queues)].Add(24 * time.Hour), 20},
 		} {
-			in := new(inbox)
+			in := new(rig.Inbox)
 			group := "g-" + strings.ReplaceAll(name, " ", "-")
-			co := consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all("T"), From: pocketmq.FromTime(tc.from), Handler: in.handler("")})
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: rig.All("T"), From: pocketmq.FromTime(tc.from), Handler: in.Handler("")})
 			synctest.Wait()
 			first := make(map[pocketmq.MessageQueue]int)
-			for _, a := range in.arrivals() {
+			for _, a := range in.Arrivals() {
 				var n int
-				_, err := fmt.Sscan(string(a.msg.Body), &n)
+				_, err := fmt.Sscan(string(a.Msg.Body), &n)
 				require.NoError(t, err)
-				if old, ok := first[a.msg.Queue]; !ok || n < old {
-					first[a.msg.Queue] = n
+				if old, ok := first[a.Msg.Queue]; !ok || n < old {
+					first[a.Msg.Queue] = n
 				}
 			}
-			assert.Len(t, in.arrivals(), len(queues)*(20-tc.want), name)
+			assert.Len(t, in.Arrivals(), len(queues)*(20-tc.want), name)
 			if tc.want < 20 {
 				for _, q := range queues {
 					assert.Equal(t, tc.want, first[q], "%s: %v", name, q)
@@ -355,69 +356,69 @@ func TestFromTimeStartsAtTheFirstMessageOfThatMillisecond(t *testing.T) {
 }
 
 func TestFromTimeCountsForAGroupThatHasCommittedNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, at := sendEach(t, p, 10, time.Second, queue("T", "broker-a", 0))
-		in := new(inbox)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, at := sendEach(t, p, 10, time.Second, rig.Queue("T", "broker-a", 0))
+		in := new(rig.Inbox)
 		start := func(who string, from time.Time) *pocketmq.Consumer {
-			return consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "g", Subscriptions: all("T"), From: pocketmq.FromTime(from), Handler: in.handler(who),
+			return rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromTime(from), Handler: in.Handler(who),
 			})
 		}
 		co := start("first", at[6])
 		synctest.Wait()
-		assert.Equal(t, []string{"6", "7", "8", "9"}, in.bodies())
+		assert.Equal(t, []string{"6", "7", "8", "9"}, in.Bodies())
 		require.NoError(t, co.Close())
 		co = start("second", at[2])
-		_, _ = sendEach(t, p, 1, 0, queue("T", "broker-a", 0))
+		_, _ = sendEach(t, p, 1, 0, rig.Queue("T", "broker-a", 0))
 		synctest.Wait()
-		assert.Equal(t, []string{"0", "6", "7", "8", "9"}, in.bodies(), "the committed offset counts")
+		assert.Equal(t, []string{"0", "6", "7", "8", "9"}, in.Bodies(), "the committed offset counts")
 		require.NoError(t, co.Close())
 
 		// The start offset from From survives a crash of all nodes, although nothing was consumed
 		// and the time is in the future.
 		started, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
-			Group: "later", Subscriptions: all("T"), From: pocketmq.FromTime(time.Now().Add(time.Hour)), Handler: in.handler("later"),
+			Group: "later", Subscriptions: rig.All("T"), From: pocketmq.FromTime(time.Now().Add(time.Hour)), Handler: in.Handler("later"),
 		})
 		require.NoError(t, err)
 		time.Sleep(6 * time.Second) // the broker persists
-		links(t, c).Cut(started.ClientID(), "*")
-		_, _ = sendEach(t, p, 3, 0, queue("T", "broker-a", 0))
-		in = new(inbox)
-		consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "later", Subscriptions: all("T"), From: pocketmq.FromTime(time.Now().Add(time.Hour)), Handler: in.handler("heir"),
+		rig.Links(t, c).Cut(started.ClientID(), "*")
+		_, _ = sendEach(t, p, 3, 0, rig.Queue("T", "broker-a", 0))
+		in = new(rig.Inbox)
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "later", Subscriptions: rig.All("T"), From: pocketmq.FromTime(time.Now().Add(time.Hour)), Handler: in.Handler("heir"),
 		})
 		time.Sleep(time.Minute)
-		assert.Equal(t, []string{"0", "1", "2"}, in.bodies())
+		assert.Equal(t, []string{"0", "1", "2"}, in.Bodies())
 	})
 }
 
 // Members that join while messages are sent miss none, whatever the time.
 func TestMembersWithFromTimeSkipNothingSentAfterTheirStart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		in := new(inbox)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		in := new(rig.Inbox)
 		from := pocketmq.FromTime(time.Now().Add(time.Hour))
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: from, Handler: in.handler("0")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: from, Handler: in.Handler("0")})
 		const n = 200
 		var sending sync.WaitGroup
 		sending.Go(func() {
 			for i := range n {
-				_, err := p.Send(t.Context(), text("T", "%d", i))
+				_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 				assert.NoError(t, err)
 				time.Sleep(100 * time.Millisecond)
 			}
 		})
 		for i := range 3 {
 			time.Sleep(5 * time.Second)
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: from, Handler: in.handler(fmt.Sprint(i + 1))})
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: from, Handler: in.Handler(fmt.Sprint(i + 1))})
 		}
 		sending.Wait()
 		time.Sleep(time.Minute)
-		got := in.bodies()
-		for _, want := range numbers(n) {
+		got := in.Bodies()
+		for _, want := range rig.Numbers(n) {
 			assert.Contains(t, got, want)
 		}
 	})
@@ -433,16 +434,16 @@ func TestConsumeFromHasItsNameAndTime(t *testing.T) {
 
 // Messages that retention has deleted are not found, and queries about them fail in no other way.
 func TestQueriesOfMessagesDeletedByRetention(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), Topics: map[string]int{"T": 2},
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{
 				CommitLogFileSize: 4 << 10, Retention: testenv.Size(72*time.Minute, 0),
 			}}},
 		})
 		hour := testenv.Size(time.Minute, time.Hour)
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q, idle := queue("T", "broker-a", 0), queue("T", "broker-a", 1)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q, idle := rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 1)
 		_, _ = sendEach(t, p, 5, time.Millisecond, idle)
 		old, at := sendEach(t, p, 100, time.Millisecond, q)
 		time.Sleep(40 * hour)
@@ -472,7 +473,7 @@ func TestQueriesOfMessagesDeletedByRetention(t *testing.T) {
 		}
 		assert.Len(t, byKey(t, c, "T", "key-3", 0), 1, "of the three that had it")
 
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		for _, b := range []protocol.Boundary{protocol.BoundaryLower, protocol.BoundaryUpper} {
 			for _, tm := range []time.Time{{}, at[0], at[first-1]} {
 				resp, err := conn.SearchOffset(t.Context(), &protocol.SearchOffsetRequest{Topic: "T", Time: tm, Boundary: b})
@@ -492,9 +493,9 @@ func TestQueriesOfMessagesDeletedByRetention(t *testing.T) {
 		require.NoError(t, err)
 		assert.Zero(t, none.Time)
 
-		in := new(inbox)
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromTime(at[0]), Handler: in.handler("")})
+		in := new(rig.Inbox)
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromTime(at[0]), Handler: in.Handler("")})
 		synctest.Wait()
-		assert.Len(t, in.arrivals(), int(110-first), "everything that is kept")
+		assert.Len(t, in.Arrivals(), int(110-first), "everything that is kept")
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // committedOf is what a group has committed in a queue, -1 for nothing. It requires that no lag is
@@ -37,7 +38,7 @@ func committedOf(t *testing.T, c *pocketmq.Cluster, group string, q pocketmq.Mes
 func sendTo(t *testing.T, p *pocketmq.Producer, topic string, from, n int) {
 	t.Helper()
 	for i := range n {
-		_, err := p.Send(t.Context(), text(topic, "message %03d", from+i))
+		_, err := p.Send(t.Context(), rig.Text(topic, "message %03d", from+i))
 		require.NoError(t, err)
 	}
 }
@@ -45,40 +46,40 @@ func sendTo(t *testing.T, p *pocketmq.Producer, topic string, from, n int) {
 func TestResetActsAtOnceOnARunningConsumer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p, q := producer(t, c, pocketmq.ProducerConfig{}), queue("T", "broker-a", 0)
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p, q := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Queue("T", "broker-a", 0)
 		sendNumbered(t, p, 0, 100, 0)
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.handler("c")})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.Handler("c")})
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		require.Len(t, in.arrivals(), 100)
+		require.Len(t, in.Arrivals(), 100)
 		require.EqualValues(t, 100, committedOf(t, c, "g", q))
 
 		for round := range 3 {
-			before := len(in.arrivals())
+			before := len(in.Arrivals())
 			begin := time.Now()
 			require.NoError(t, c.Admin().SetOffset(t.Context(), "g", q, 60))
 			synctest.Wait()
 			assert.Zero(t, time.Since(begin), "without any wait")
-			again := in.arrivals()[before:]
+			again := in.Arrivals()[before:]
 			require.Len(t, again, 40, "round %d", round)
-			slices.SortFunc(again, func(a, b arrival) int { return int(a.msg.QueueOffset - b.msg.QueueOffset) })
+			slices.SortFunc(again, func(a, b rig.Arrival) int { return int(a.Msg.QueueOffset - b.Msg.QueueOffset) })
 			for i, a := range again {
-				require.EqualValues(t, 60+i, a.msg.QueueOffset)
+				require.EqualValues(t, 60+i, a.Msg.QueueOffset)
 			}
 			time.Sleep(6 * time.Second)
 			assert.EqualValues(t, 100, committedOf(t, c, "g", q))
 		}
 
 		// A reset to the current offset, while messages flow, redelivers nothing and causes no wait.
-		before := len(in.arrivals())
+		before := len(in.Arrivals())
 		require.NoError(t, c.Admin().SetOffset(t.Context(), "g", q, 100))
 		begin := time.Now()
 		sendTo(t, p, "T", 100, 10)
 		synctest.Wait()
 		assert.Zero(t, time.Since(begin))
-		assert.Len(t, in.arrivals(), before+10)
+		assert.Len(t, in.Arrivals(), before+10)
 		assert.EqualValues(t, 20*time.Second, pocketmq.DefaultTimings().Rebalance, "the time that is allowed")
 		time.Sleep(6 * time.Second)
 		assert.EqualValues(t, 110, committedOf(t, c, "g", q))
@@ -88,20 +89,20 @@ func TestResetActsAtOnceOnARunningConsumer(t *testing.T) {
 func TestResultOfAHandlerRunningDuringAResetIsIgnored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p, q := producer(t, c, pocketmq.ProducerConfig{}), queue("T", "broker-a", 0)
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p, q := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Queue("T", "broker-a", 0)
 		sendNumbered(t, p, 0, 100, 0)
-		var in inbox
+		var in rig.Inbox
 		gate := make(chan struct{})
 		held := true // only the handler uses it: Concurrency is 1
-		consumer(t, c, pocketmq.ConsumerConfig{
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{
 			Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Concurrency: 1,
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 				if msgs[0].QueueOffset == 80 && held {
 					held = false
 					<-gate
 				}
-				in.put("c", msgs)
+				in.Put("c", msgs)
 				return nil
 			},
 		})
@@ -120,8 +121,8 @@ func TestResultOfAHandlerRunningDuringAResetIsIgnored(t *testing.T) {
 		synctest.Wait()
 		assert.EqualValues(t, 100, committedOf(t, c, "g", q))
 		times := map[int64]int{}
-		for _, a := range in.arrivals() {
-			times[a.msg.QueueOffset]++
+		for _, a := range in.Arrivals() {
+			times[a.Msg.QueueOffset]++
 		}
 		for i := range int64(100) {
 			want := 1
@@ -137,22 +138,22 @@ func TestResetHoldsForMembersThatCannotPull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: dir})
-		p, q := producer(t, c, pocketmq.ProducerConfig{}), queue("T", "broker-a", 0)
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: dir})
+		p, q := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Queue("T", "broker-a", 0)
 		sendNumbered(t, p, 0, 100, 0)
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.handler("c")})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.Handler("c")})
 		time.Sleep(10 * time.Second)
-		links(t, c).CutOneWay(co.ClientID(), "broker-a/0") // nothing of it arrives
+		rig.Links(t, c).CutOneWay(co.ClientID(), "broker-a/0") // nothing of it arrives
 		require.NoError(t, c.Admin().SetOffset(t.Context(), "g", q, 60))
 		synctest.Wait()
 		assert.EqualValues(t, 60, committedOf(t, c, "g", q))
 		require.NoError(t, c.Kill("broker-a", 0)) // at once: it has been written
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		assert.EqualValues(t, 60, committedOf(t, c, "g", q))
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 		time.Sleep(time.Minute)
-		assert.Len(t, in.arrivals(), 140)
+		assert.Len(t, in.Arrivals(), 140)
 		assert.EqualValues(t, 100, committedOf(t, c, "g", q))
 	})
 }
@@ -172,17 +173,17 @@ func TestRecreatedTopicStartsFresh(t *testing.T) {
 
 // recreate deletes a topic of which 50 messages have been consumed, and creates it again.
 func recreate(t *testing.T, running, restart bool, pause time.Duration) {
-	c := run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}})
+	c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}})
 	admin := c.Admin()
 	create := func() {
 		require.NoError(t, admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 2}))
 	}
 	create()
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	sendTo(t, p, "T", 0, 50)
-	var in inbox
+	var in rig.Inbox
 	start := func() *pocketmq.Consumer {
-		return consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.handler("c"), From: pocketmq.FromFirstOffset})
+		return rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.Handler("c"), From: pocketmq.FromFirstOffset})
 	}
 	co := start()
 	lags := func() {
@@ -195,7 +196,7 @@ func recreate(t *testing.T, running, restart bool, pause time.Duration) {
 	}
 	time.Sleep(6 * time.Second)
 	synctest.Wait()
-	require.Len(t, in.arrivals(), 50)
+	require.Len(t, in.Arrivals(), 50)
 	lags()
 	if !running {
 		require.NoError(t, co.Close())
@@ -218,7 +219,7 @@ func recreate(t *testing.T, running, restart bool, pause time.Duration) {
 			require.NoError(t, c.Kill(b, 0))
 			require.NoError(t, c.Restart(t.Context(), b, 0))
 		}
-		sleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
+		rig.SleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended
 	}
 	time.Sleep(pause)
 	create()
@@ -233,12 +234,12 @@ func recreate(t *testing.T, running, restart bool, pause time.Duration) {
 		lags()
 	}
 	var fresh []string
-	for _, a := range in.arrivals()[50:] {
-		fresh = append(fresh, string(a.msg.Body))
-		assert.Less(t, a.msg.QueueOffset, int64(5), "offsets begin at 0")
+	for _, a := range in.Arrivals()[50:] {
+		fresh = append(fresh, string(a.Msg.Body))
+		assert.Less(t, a.Msg.QueueOffset, int64(5), "offsets begin at 0")
 	}
 	slices.Sort(fresh)
-	assert.Equal(t, numbered(50, 5), fresh, "these, once")
+	assert.Equal(t, rig.NumberedBodies(50, 5), fresh, "these, once")
 	all, err := admin.Lag(t.Context(), "g")
 	require.NoError(t, err)
 	for _, l := range all {
@@ -250,8 +251,8 @@ func recreate(t *testing.T, running, restart bool, pause time.Duration) {
 func TestLongPollOfADeletedTopicReturnsAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		done := make(chan error, 1)
 		begin := time.Now()
 		go func() {
@@ -271,13 +272,13 @@ func TestLongPollOfADeletedTopicReturnsAtOnce(t *testing.T) {
 }
 
 func TestAResetMovesEveryMemberOfABroadcastingGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		in := []*inbox{{}, {}}
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		in := []*rig.Inbox{{}, {}}
 		for i := range in {
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in[i].handler("")})
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in[i].Handler("")})
 		}
-		pull := puller(t, c, pocketmq.PullConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: all("T"), From: pocketmq.FromFirstOffset, PullBatchSize: 32})
+		pull := puller(t, c, pocketmq.PullConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, PullBatchSize: 32})
 		poll := func(want int) {
 			t.Helper()
 			for n := 0; n < want; {
@@ -286,9 +287,9 @@ func TestAResetMovesEveryMemberOfABroadcastingGroup(t *testing.T) {
 				n += len(msgs)
 			}
 		}
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 20 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		poll(20)
@@ -299,16 +300,16 @@ func TestAResetMovesEveryMemberOfABroadcastingGroup(t *testing.T) {
 		poll(20)
 		synctest.Wait()
 		for i := range in {
-			assert.Len(t, in[i].arrivals(), 40, "all of it once more")
+			assert.Len(t, in[i].Arrivals(), 40, "all of it once more")
 		}
 		assert.Zero(t, time.Since(began))
 		require.NoError(t, c.Admin().SkipBacklog(t.Context(), "g", "T"))
-		_, err = p.Send(t.Context(), text("T", "last"))
+		_, err = p.Send(t.Context(), rig.Text("T", "last"))
 		require.NoError(t, err)
 		poll(1)
 		synctest.Wait()
 		for i := range in {
-			assert.Len(t, in[i].arrivals(), 41)
+			assert.Len(t, in[i].Arrivals(), 41)
 		}
 	})
 }

@@ -11,11 +11,12 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestATopicMayHaveTheInheritBit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
 		for _, perm := range []pocketmq.Perm{protocol.PermInherit, pocketmq.PermRead | pocketmq.PermWrite | protocol.PermInherit} {
 			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", Perm: perm}))
 			assert.Equal(t, map[string]pocketmq.Perm{"broker-a": perm}, permsOf(t, c, "T"))
@@ -31,12 +32,12 @@ func TestPendingMessagesOfRemovedQueuesAreDelivered(t *testing.T) {
 		"only read":        {{2, 4}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-				var got inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: got.handler("")})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+				var got rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: got.Handler("")})
 				due := time.Now().Add(5 * time.Minute)
-				p := producer(t, c, pocketmq.ProducerConfig{Group: "P", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "P", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 					if time.Now().Before(due) {
 						return pocketmq.TransactionUnknown, nil
 					}
@@ -44,7 +45,7 @@ func TestPendingMessagesOfRemovedQueuesAreDelivered(t *testing.T) {
 				}})
 				for i := range 12 { // one of each kind to each queue
 					var err error
-					switch m := text("T", "%d", i); i / 4 {
+					switch m := rig.Text("T", "%d", i); i / 4 {
 					case 0:
 						m.DelayLevel = 9
 						_, err = p.Send(t.Context(), m)
@@ -60,24 +61,24 @@ func TestPendingMessagesOfRemovedQueuesAreDelivered(t *testing.T) {
 					require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: n[0], WriteQueues: n[1]}))
 					time.Sleep(time.Minute)
 				}
-				assert.Empty(t, got.bodies())
-				sleepUntil(due.Add(2 * time.Minute))
-				assert.Equal(t, numbers(12), got.bodies())
+				assert.Empty(t, got.Bodies())
+				rig.SleepUntil(due.Add(2 * time.Minute))
+				assert.Equal(t, rig.Numbers(12), got.Bodies())
 			})
 		})
 	}
 }
 
 func TestReadQueuesWithABacklogAreNotRemoved(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		ctx, admin := t.Context(), c.Admin()
 		resize := func(read, write int) error {
 			return admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: read, WriteQueues: write})
 		}
 		require.NoError(t, admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "stopped"}))
-		require.NoError(t, admin.SetOffset(ctx, "stopped", queue("T", "broker-a", 0), 0))
-		sendEach(t, producer(t, c, pocketmq.ProducerConfig{}), 3, 0, queue("T", "broker-a", 2))
+		require.NoError(t, admin.SetOffset(ctx, "stopped", rig.Queue("T", "broker-a", 0), 0))
+		sendEach(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 3, 0, rig.Queue("T", "broker-a", 2))
 
 		err := resize(2, 2)
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalOperation)
@@ -85,34 +86,34 @@ func TestReadQueuesWithABacklogAreNotRemoved(t *testing.T) {
 		require.NoError(t, resize(3, 2), "queue 3 is empty")
 		require.NoError(t, admin.SkipBacklog(ctx, "stopped", "T"))
 
-		var got inbox
+		var got rig.Inbox
 		release := make(chan struct{})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "running", Subscriptions: all("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "running", Subscriptions: rig.All("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 			<-release
-			got.put("", msgs)
+			got.Put("", msgs)
 			return nil
 		}})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "broadcast", Model: pocketmq.Broadcasting, Subscriptions: all("T"), Handler: new(inbox).handler("")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "broadcast", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler("")})
 		assert.ErrorContains(t, resize(2, 2), "group running has 3")
 		close(release)
 		time.Sleep(time.Minute)
-		assert.Len(t, got.bodies(), 3)
+		assert.Len(t, got.Bodies(), 3)
 		assert.NoError(t, resize(2, 2))
 	})
 }
 
 func TestABroadcastingConsumerReadsARecreatedTopicFromItsStart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: all("T"), Handler: in.handler("")})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		replicated(t, p, 0, 10)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), Handler: in.Handler("")})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.SendNumbers(t, p, 0, 10)
 		time.Sleep(time.Second)
 		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "T"))
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, WriteQueues: 1}))
-		replicated(t, p, 10, 20)
+		rig.SendNumbers(t, p, 10, 20)
 		time.Sleep(time.Minute)
-		assert.Equal(t, numbers(30), slices.Compact(in.bodies()))
+		assert.Equal(t, rig.Numbers(30), slices.Compact(in.Bodies()))
 	})
 }

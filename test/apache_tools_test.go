@@ -14,12 +14,13 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestVIPChannelFollowsItsBrokerAndYieldsToOtherServers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		over := remoting.NewTransportWith("127.0.0.1", pipenet.New(), remoting.Options{VIPChannel: true})
-		c := run(t, pocketmq.ClusterConfig{Transport: over, ACL: shopACL(), Groups: []pocketmq.BrokerGroup{{Name: "a", Addrs: []string{"127.0.0.1:10911"}}}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, ACL: shopACL(), Groups: []pocketmq.BrokerGroup{{Name: "a", Addrs: []string{"127.0.0.1:10911"}}}})
 		nameAt := func(addr string, key acl.Credentials) (string, error) {
 			conn, err := over.DialBroker(t.Context(), protocol.Dial{Addr: addr, Credentials: key})
 			if err != nil {
@@ -33,7 +34,7 @@ func TestVIPChannelFollowsItsBrokerAndYieldsToOtherServers(t *testing.T) {
 			return resp.Settings["brokerName"], nil
 		}
 		expect := func(want string) {
-			name, err := nameAt("127.0.0.1:10909", keyOf("root"))
+			name, err := nameAt("127.0.0.1:10909", rig.KeyOf("root"))
 			assert.Equal(t, want, name, "%v", err)
 		}
 		expect("a")
@@ -42,7 +43,7 @@ func TestVIPChannelFollowsItsBrokerAndYieldsToOtherServers(t *testing.T) {
 		require.NoError(t, c.Kill("a", 0))
 		expect("")
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "above", Addrs: []string{"127.0.0.1:10913"}}))
-		_, err = nameAt("127.0.0.1:10911", keyOf("root"))
+		_, err = nameAt("127.0.0.1:10911", rig.KeyOf("root"))
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable, "the default port stays free")
 		require.NoError(t, c.Restart(t.Context(), "a", 0))
 		expect("a")
@@ -58,18 +59,18 @@ func TestVIPChannelFollowsItsBrokerAndYieldsToOtherServers(t *testing.T) {
 }
 
 func TestBroadcastingGroupHasTheRouteByWhichToolsFindIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Model: pocketmq.Broadcasting, Subscriptions: all("T"), Handler: new(inbox).handler("")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler("")})
 		_, err := c.Admin().Route(t.Context(), "%RETRY%G")
 		assert.NoError(t, err)
 	})
 }
 
 func TestAccountsAreListedForAdmins(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := shop(t, over)
-		root := sessionAs(t, c, keyOf("root"))
+		root := sessionAs(t, c, rig.KeyOf("root"))
 		users, err := protocol.Call(t.Context(), root, &protocol.ListUsersRequest{Filter: "o"})
 		require.NoError(t, err)
 		assert.Equal(t, []protocol.User{{Name: "nobody"}, {Name: "root", Admin: true}}, users.Users)
@@ -83,15 +84,15 @@ func TestAccountsAreListedForAdmins(t *testing.T) {
 			{Subject: "User:app", Resource: "Topic:*", Actions: []string{"Pub", "Sub"}, Allow: true, Default: true},
 		}, acls.Entries)
 		for _, q := range []protocol.Request{&protocol.ListUsersRequest{}, &protocol.ListACLsRequest{}} {
-			_, err = sessionAs(t, c, keyOf("app")).Handle(t.Context(), q)
+			_, err = sessionAs(t, c, rig.KeyOf("app")).Handle(t.Context(), q)
 			assert.ErrorIs(t, err, pocketmq.ErrAccessDenied)
 		}
 	})
 }
 
 func TestDeliveredRecordsHaveNoMarkOfTheBroker(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Keys: []string{"k"}, Body: []byte("x"), Delay: time.Second}, &pocketmq.Message{Topic: "T", Body: []byte("x"), DelayLevel: 1})
 		time.Sleep(2 * time.Second)
 		conn := sessionAs(t, c, acl.Credentials{})

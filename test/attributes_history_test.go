@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // Sends and configs extend topics to other broker groups, while groups stop, return and are added. In the
@@ -40,13 +41,13 @@ func runAttributeHistory(t *testing.T, rec *testenv.Run) {
 		t: t, rec: rec, rng: rand.New(rand.NewPCG(rec.Seed, 0)), dir: t.TempDir(),
 		outside: map[string]*pocketmq.Broker{}, running: map[string]bool{"elects": true, "plain": true}, allowed: map[string][]time.Duration{},
 	}
-	elects := trio()[0]
+	elects := rig.Trio()[0]
 	elects.Name = "elects"
-	h.c = run(t, pocketmq.ClusterConfig{Logger: rec.Logger(), Dir: t.TempDir(), Groups: append(groups("plain"), elects)})
+	h.c = rig.Run(t, pocketmq.ClusterConfig{Logger: rec.Logger(), Dir: t.TempDir(), Groups: append(groups("plain"), elects)})
 	h.add()
 	for range 60 {
-		pick(h.rng, []func(){h.create, h.createAndStop, h.createAndStop, h.update, h.send, h.send, h.send, h.toggle, h.toggle, h.toggle, h.add, h.elect, h.restartNameServer})()
-		time.Sleep(pick(h.rng, []time.Duration{0, 0, 0, 10 * time.Millisecond, time.Second, 40 * time.Second}))
+		rig.Pick(h.rng, []func(){h.create, h.createAndStop, h.createAndStop, h.update, h.send, h.send, h.send, h.toggle, h.toggle, h.toggle, h.add, h.elect, h.restartNameServer})()
+		time.Sleep(rig.Pick(h.rng, []time.Duration{0, 0, 0, 10 * time.Millisecond, time.Second, 40 * time.Second}))
 	}
 	for _, name := range h.groups(false) {
 		h.start(name, nil)
@@ -70,14 +71,14 @@ func (h *attributeHistory) someTopic() string {
 		return ""
 	}
 	topics := slices.Sorted(maps.Keys(h.allowed))
-	return pick(h.rng, topics[max(0, len(topics)-2):])
+	return rig.Pick(h.rng, topics[max(0, len(topics)-2):])
 }
 
 func (h *attributeHistory) someRetention() time.Duration {
 	return time.Duration(100+h.rng.IntN(900)) * time.Hour
 }
 
-func (h *attributeHistory) create() { h.createAt(pick(h.rng, h.groups(true))) }
+func (h *attributeHistory) create() { h.createAt(rig.Pick(h.rng, h.groups(true))) }
 
 // createAndStop gives a group a topic in a run that may be too short for the others to learn of it.
 func (h *attributeHistory) createAndStop() {
@@ -112,19 +113,19 @@ func (h *attributeHistory) update() {
 }
 
 func (h *attributeHistory) send() {
-	q, name := firstSend(), pick(h.rng, h.groups(true))
+	q, name := rig.FirstSend(), rig.Pick(h.rng, h.groups(true))
 	master := h.outside[name]
 	if master == nil {
 		master = h.c.Master(name)
 	}
 	if q.Topic = h.someTopic(); q.Topic != "" && master != nil {
-		h.rec.Op("send to %s at %s: %v", q.Topic, name, callAs(h.t, h.c.Transport(), master, acl.Credentials{}, q))
+		h.rec.Op("send to %s at %s: %v", q.Topic, name, rig.CallAs(h.t, h.c.Transport(), master, acl.Credentials{}, q))
 	}
 }
 
 // stoppable returns any group but the one with elections, which stays so that changes can be deferred.
 func (h *attributeHistory) stoppable() string {
-	return pick(h.rng, slices.Sorted(maps.Keys(h.running))[1:])
+	return rig.Pick(h.rng, slices.Sorted(maps.Keys(h.running))[1:])
 }
 
 func (h *attributeHistory) toggle() {
@@ -179,7 +180,7 @@ func (h *attributeHistory) start(name string, topics map[string]int) {
 
 func (h *attributeHistory) elect() {
 	id := h.rng.Int64N(3)
-	h.c.Links().Delay(fmt.Sprint("elects/", id), "ns-0", pick(h.rng, []time.Duration{0, 100 * time.Millisecond}))
+	h.c.Links().Delay(fmt.Sprint("elects/", id), "ns-0", rig.Pick(h.rng, []time.Duration{0, 100 * time.Millisecond}))
 	h.rec.Op("elect %d: %v", id, h.c.Elect(h.t.Context(), "elects", id))
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // restoreRig has ten messages in T, with the broker's retention of 10 min, and ten in U, with its own of 20 min.
@@ -33,13 +34,13 @@ func newRestoreRig(t *testing.T, change func(*pocketmq.ClusterConfig)) *restoreR
 func (r *restoreRig) restoreAfterAWeek(edit ...func(dir string)) {
 	r.cfg.Dir = r.t.TempDir()
 	require.NoError(r.t, r.c.Backup(r.t.Context(), r.cfg.Dir))
-	stop(r.t, r.c)
+	rig.Stop(r.t, r.c)
 	for _, f := range edit {
 		f(filepath.Join(r.cfg.Dir, "broker-a-0"))
 	}
 	time.Sleep(7 * 24 * time.Hour)
-	r.c = run(r.t, r.cfg)
-	r.p = producer(r.t, r.c, pocketmq.ProducerConfig{})
+	r.c = rig.Run(r.t, r.cfg)
+	r.p = rig.Producer(r.t, r.c, pocketmq.ProducerConfig{})
 }
 
 // expectAfter waits, and compares the numbers of messages in T and U.
@@ -57,9 +58,9 @@ func TestTimeThatABackupWasUnusedDoesNotCountAsAge(t *testing.T) {
 		then   func(*restoreRig)
 	}{
 		"running":        {single, func(*restoreRig) {}},
-		"restart":        {single, func(r *restoreRig) { crashAndRestart(r.t, r.c) }},
+		"restart":        {single, func(r *restoreRig) { rig.CrashAndRestart(r.t, r.c) }},
 		"another backup": {single, func(r *restoreRig) { r.restoreAfterAWeek() }},
-		"failover":       {withFailover, func(r *restoreRig) { require.NoError(r.t, r.c.Kill("broker-a", r.c.Master("broker-a").ID())) }},
+		"failover":       {rig.WithFailover, func(r *restoreRig) { require.NoError(r.t, r.c.Kill("broker-a", r.c.Master("broker-a").ID())) }},
 		"master restored from its slave": {func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 }, func(r *restoreRig) {
 			require.NoError(r.t, r.c.Kill("broker-a", 0))
 			require.NoError(r.t, os.RemoveAll(r.c.Broker("broker-a", 0).Dir()))
@@ -67,7 +68,7 @@ func TestTimeThatABackupWasUnusedDoesNotCountAsAge(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newRestoreRig(t, tc.change)
 				time.Sleep(4 * time.Minute)
 				r.restoreAfterAWeek()
@@ -84,24 +85,24 @@ func TestTimeThatABackupWasUnusedDoesNotCountAsAge(t *testing.T) {
 }
 
 func TestABackupWithoutItsTimeCountsAsTakenAtItsLastRecord(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRestoreRig(t, func(*pocketmq.ClusterConfig) {})
 		r.restoreAfterAWeek(func(dir string) { require.NoError(t, os.RemoveAll(filepath.Join(dir, "pauses"))) }) // as earlier releases wrote it
 		assert.Equal(t, 6, storageFormat(t, r.c.Master("broker-a")), "an earlier release would delete the messages")
 		r.expectAfter(5*time.Minute, 10, 10)
-		crashAndRestart(t, r.c)
+		rig.CrashAndRestart(t, r.c)
 		r.expectAfter(4*time.Minute, 10, 10)
 		r.expectAfter(2*time.Minute, 0, 10)
 	})
 }
 
 func TestTheTimeForWhichABrokerWasStoppedCountsAsAge(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRestoreRig(t, func(*pocketmq.ClusterConfig) {})
 		r.restoreAfterAWeek()
-		stop(t, r.c)
+		rig.Stop(t, r.c)
 		time.Sleep(time.Hour)
-		r.c = run(t, r.cfg)
+		r.c = rig.Run(t, r.cfg)
 		r.expectAfter(time.Minute, 0, 0)
 	})
 }

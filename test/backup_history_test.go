@@ -17,6 +17,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // TestBackupHistories takes backups at random moments of a workload with every kind of state,
@@ -67,13 +68,13 @@ func runBackupHistory(t *testing.T, rec *testenv.Run) {
 	h := &backupHistory{t: t, rec: rec, ackTried: map[string]bool{}, confirmed: confirmed{sent: map[string]bool{}, acked: map[string]bool{}, values: map[string]int{}}}
 	h.cfg = pocketmq.ClusterConfig{
 		Logger: rec.Logger(), Dir: t.TempDir(), Topics: map[string]int{"T": 2, "relayed": 1, "filler": 1}, CompactedTopics: map[string]int{"KV": 1},
-		Groups: append(pair(int(members-1), failing), pocketmq.BrokerGroup{Name: "broker-b", Config: stored}),
+		Groups: append(rig.Pair(int(members-1), failing), pocketmq.BrokerGroup{Name: "broker-b", Config: stored}),
 		Timings: pocketmq.Timings{
 			TransactionScan: 5 * time.Second, TransactionImmunity: 5 * time.Second, Compaction: 5 * time.Second,
 			DelayLevels: []time.Duration{time.Second, 10 * time.Second},
 		},
 	}
-	h.c = run(t, h.cfg)
+	h.c = rig.Run(t, h.cfg)
 	end := time.Now().Add(40 * time.Second)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -87,7 +88,7 @@ func runBackupHistory(t *testing.T, rec *testenv.Run) {
 		})
 	}
 	h.startRelay(h.c)
-	consumer(t, h.c, pocketmq.ConsumerConfig{Group: "stopped", Subscriptions: all("T", "relayed"), Handler: new(inbox).handler("")}).Close()
+	rig.Consumer(t, h.c, pocketmq.ConsumerConfig{Group: "stopped", Subscriptions: rig.All("T", "relayed"), Handler: new(rig.Inbox).Handler("")}).Close()
 	actor(1, 1, h.pop())
 	actor(2, 1, h.send())
 	actor(3, 2, h.put())
@@ -98,23 +99,23 @@ func runBackupHistory(t *testing.T, rec *testenv.Run) {
 
 // startRelay starts a consumer whose offsets imply messages on the other broker group.
 func (h *backupHistory) startRelay(c *pocketmq.Cluster) {
-	p := producer(h.t, c, pocketmq.ProducerConfig{})
-	consumer(h.t, c, pocketmq.ConsumerConfig{
-		Group: "relay", From: pocketmq.FromFirstOffset, Subscriptions: all("T"),
+	p := rig.Producer(h.t, c, pocketmq.ProducerConfig{})
+	rig.Consumer(h.t, c, pocketmq.ConsumerConfig{
+		Group: "relay", From: pocketmq.FromFirstOffset, Subscriptions: rig.All("T"),
 		Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-			_, err := p.SendTo(ctx, queue("relayed", "broker-b", 0), text("relayed", "%s", msgs[0].Body))
+			_, err := p.SendTo(ctx, rig.Queue("relayed", "broker-b", 0), rig.Text("relayed", "%s", msgs[0].Body))
 			return err
 		},
 	})
 }
 
 func (h *backupHistory) send() func(*rand.Rand, int) {
-	p := producer(h.t, h.c, pocketmq.ProducerConfig{Group: "shop", Retries: -1, CheckTransaction: commitAll})
+	p := rig.Producer(h.t, h.c, pocketmq.ProducerConfig{Group: "shop", Retries: -1, CheckTransaction: commitAll})
 	return func(rng *rand.Rand, i int) {
 		ctx := h.t.Context()
 		_, _ = p.Send(ctx, &pocketmq.Message{Topic: "filler", Body: make([]byte, 2000)})
 		for n := range 3 {
-			m, send := text("T", "%d-%d", i, n), p.Send
+			m, send := rig.Text("T", "%d-%d", i, n), p.Send
 			switch rng.IntN(6) {
 			case 0:
 				m.Delay = time.Duration(1+rng.IntN(30)) * time.Second
@@ -135,7 +136,7 @@ func (h *backupHistory) send() func(*rand.Rand, int) {
 }
 
 func backupPopper() pocketmq.SimpleConsumerConfig {
-	return pocketmq.SimpleConsumerConfig{Group: "pop", From: pocketmq.FromFirstOffset, Subscriptions: all("T")}
+	return pocketmq.SimpleConsumerConfig{Group: "pop", From: pocketmq.FromFirstOffset, Subscriptions: rig.All("T")}
 }
 
 func (h *backupHistory) pop() func(*rand.Rand, int) {
@@ -199,10 +200,10 @@ func (h *backupHistory) backUp(checks *sync.WaitGroup) {
 
 func (h *backupHistory) check(cfg pocketmq.ClusterConfig, before confirmed, ackTried map[string]bool) {
 	t, ctx := h.t, h.t.Context()
-	c, err := startCluster(ctx, t, cfg)
+	c, err := rig.StartCluster(ctx, t, cfg)
 	require.NoError(t, err)
 	defer os.RemoveAll(cfg.Dir)
-	defer stop(t, c)
+	defer rig.Stop(t, c)
 
 	offsets, _ := c.Admin().Offsets(ctx, "relay", "T") // fails if the group has none yet
 	for q, offset := range before.offsets {
@@ -216,10 +217,10 @@ func (h *backupHistory) check(cfg pocketmq.ClusterConfig, before confirmed, ackT
 		assert.True(t, err == nil && got >= version, "key %s has %q, not %d", key, value, version)
 	}
 
-	producer(t, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: commitAll})
+	rig.Producer(t, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: commitAll})
 	h.startRelay(c)
-	var stopped inbox
-	consumer(t, c, pocketmq.ConsumerConfig{Group: "stopped", Subscriptions: all("T", "relayed"), Handler: stopped.handler("")})
+	var stopped rig.Inbox
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "stopped", Subscriptions: rig.All("T", "relayed"), Handler: stopped.Handler("")})
 	popper, err := c.StartSimpleConsumer(ctx, backupPopper())
 	require.NoError(t, err)
 	popped := make(map[string]bool)
@@ -233,8 +234,8 @@ func (h *backupHistory) check(cfg pocketmq.ClusterConfig, before confirmed, ackT
 	}
 
 	arrivals := make(map[string]int)
-	for _, a := range stopped.arrivals() {
-		arrivals[a.msg.Topic+" "+string(a.msg.Body)]++
+	for _, a := range stopped.Arrivals() {
+		arrivals[a.Msg.Topic+" "+string(a.Msg.Body)]++
 	}
 	for body := range before.sent {
 		assert.Equal(t, 1, arrivals["T "+body], "deliveries of %s", body)

@@ -16,38 +16,32 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
-
-// backUp returns the directory of a new backup.
-func backUp(t *testing.T, c *pocketmq.Cluster) string {
-	dir := filepath.Join(t.TempDir(), "backups", "new")
-	require.NoError(t, c.Backup(t.Context(), dir))
-	return dir
-}
 
 func TestBackupKeepsPendingMessages(t *testing.T) {
 	eachPendingKind(t, func(t *testing.T, k pendingKind) {
 		c := loneBroker(t, "", pocketmq.BrokerConfig{Retention: time.Minute})
-		k.send(t, c, text("T", "pending"))
-		fillLog(t, c)
+		k.send(t, c, rig.Text("T", "pending"))
+		rig.FillLog(t, c)
 		time.Sleep(15 * time.Minute)
-		dir := backUp(t, c)
-		stop(t, c)
+		dir := rig.BackUp(t, c)
+		rig.Stop(t, c)
 
 		c = loneBroker(t, dir, pocketmq.BrokerConfig{})
 		checkedProducer(t, c, pocketmq.TransactionCommit)
-		in := receiving(t, c, "T")
+		in := rig.StartReceiving(t, c, "T")
 		time.Sleep(14 * time.Minute)
-		assert.Empty(t, in.bodies())
+		assert.Empty(t, in.Bodies())
 		time.Sleep(3 * time.Minute)
-		assert.Equal(t, []string{"pending"}, in.bodies())
+		assert.Equal(t, []string{"pending"}, in.Bodies())
 	})
 }
 
 func TestBackupKeepsSettings(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, cfg := t.Context(), pocketmq.ClusterConfig{CompactedTopics: map[string]int{"KV": 1}}
-		c := run(t, cfg)
+		c := rig.Run(t, cfg)
 		require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "added"}))
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 3, WriteQueues: 3}))
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 7}))
@@ -60,14 +54,14 @@ func TestBackupKeepsSettings(t *testing.T) {
 		_, err := protocol.Call(ctx, kv(c), &protocol.PutKVConfigRequest{Namespace: "n", Key: "k", Value: "v"})
 		require.NoError(t, err)
 
-		cfg.Dir, cfg.Groups = backUp(t, c), groups("broker-a", "added")
-		c = run(t, cfg)
+		cfg.Dir, cfg.Groups = rig.BackUp(t, c), groups("broker-a", "added")
+		c = rig.Run(t, cfg)
 		for topic, queues := range map[string]int{"T": 6, "KV": 1} {
 			stats, err := c.Admin().TopicStats(ctx, topic)
 			require.NoError(t, err)
 			assert.Len(t, stats, queues, topic)
 		}
-		g, err := protocol.Call(ctx, masterConn(t, c), &protocol.GetGroupConfigRequest{Group: "g"})
+		g, err := protocol.Call(ctx, rig.MasterConn(t, c), &protocol.GetGroupConfigRequest{Group: "g"})
 		require.NoError(t, err)
 		assert.Equal(t, 7, g.Config.RetryMaxTimes)
 		value, err := protocol.Call(ctx, kv(c), &protocol.GetKVConfigRequest{Namespace: "n", Key: "k"})
@@ -77,28 +71,28 @@ func TestBackupKeepsSettings(t *testing.T) {
 }
 
 func TestBackupWaitsOutAnElection(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: trio()}
-		c := run(t, cfg)
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+	rig.Bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: rig.Trio()}
+		c := rig.Run(t, cfg)
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
 		require.NoError(t, c.Kill("broker-a", 0))
-		cfg.Dir = backUp(t, c)
+		cfg.Dir = rig.BackUp(t, c)
 
-		c = run(t, cfg)
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 3, 1)
+		c = rig.Run(t, cfg)
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 3, 1)
 		require.NoError(t, c.Kill("broker-a", 0))
 		master, err := c.WaitInSync(t.Context(), "broker-a")
 		require.NoError(t, err)
-		assert.Equal(t, numbers(4), contentAt(t, c, master.ID()))
+		assert.Equal(t, rig.Numbers(4), rig.ContentAt(t, c, master.ID()))
 	})
 }
 
 func TestBackupRefusesAMasterThatWasReplaced(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: trio()})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: rig.Trio()})
 		require.NoError(t, c.Pause("broker-a", 0))
 		time.Sleep(time.Minute)
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
 		require.NoError(t, c.Kill("broker-a", 1))
 		require.NoError(t, c.Kill("broker-a", 2))
 		require.ErrorIs(t, c.Backup(t.Context(), t.TempDir()), pocketmq.ErrNotMaster)
@@ -106,65 +100,65 @@ func TestBackupRefusesAMasterThatWasReplaced(t *testing.T) {
 }
 
 func TestBackupHasOffsetsThatWereCommittedToASlave(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(1, pocketmq.BrokerConfig{})}
-		c := run(t, cfg)
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+	rig.Bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: rig.Pair(1, pocketmq.BrokerConfig{})}
+		c := rig.Run(t, cfg)
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
 		time.Sleep(10 * time.Second)
-		_, err := dialMember(t, c, "broker-a", 1).UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T", Offset: 2})
+		_, err := rig.DialMember(t, c, "broker-a", 1).UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T", Offset: 2})
 		require.NoError(t, err)
-		cfg.Dir = backUp(t, c)
-		offsets, err := run(t, cfg).Admin().Offsets(t.Context(), "g", "T")
+		cfg.Dir = rig.BackUp(t, c)
+		offsets, err := rig.Run(t, cfg).Admin().Offsets(t.Context(), "g", "T")
 		require.NoError(t, err)
-		assert.Equal(t, map[pocketmq.MessageQueue]int64{queue("T", "broker-a", 0): 2}, offsets)
+		assert.Equal(t, map[pocketmq.MessageQueue]int64{rig.Queue("T", "broker-a", 0): 2}, offsets)
 	})
 }
 
 // The consumer's own offsets are beyond the end of the backup.
 func TestConsumerThatOutlivesARestoreSkipsNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		cfg, offsetDir := pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, t.TempDir()
 		consume := func(c *pocketmq.Cluster) []string {
-			var in inbox
-			co := consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "g", InstanceName: "i", Model: pocketmq.Broadcasting, OffsetDir: offsetDir, From: pocketmq.FromFirstOffset, Subscriptions: all("T"), Handler: in.handler("c"),
+			var in rig.Inbox
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "g", InstanceName: "i", Model: pocketmq.Broadcasting, OffsetDir: offsetDir, From: pocketmq.FromFirstOffset, Subscriptions: rig.All("T"), Handler: in.Handler("c"),
 			})
 			time.Sleep(time.Minute)
 			require.NoError(t, co.Close())
-			return in.bodies()
+			return in.Bodies()
 		}
-		c := run(t, cfg)
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		replicated(t, p, 0, 1)
-		cfg.Dir = backUp(t, c)
-		replicated(t, p, 1, 2)
-		require.Equal(t, numbers(3), consume(c))
+		c := rig.Run(t, cfg)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.SendNumbers(t, p, 0, 1)
+		cfg.Dir = rig.BackUp(t, c)
+		rig.SendNumbers(t, p, 1, 2)
+		require.Equal(t, rig.Numbers(3), consume(c))
 
-		c = run(t, cfg)
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 3, 3)
+		c = rig.Run(t, cfg)
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 3, 3)
 		assert.Equal(t, []string{"3", "4", "5"}, consume(c))
 	})
 }
 
 func TestBackupWorksWhileTheDiskIsFull(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		replicated(t, p, 0, 3)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.SendNumbers(t, p, 0, 3)
 		require.NoError(t, c.FullDisk("broker-a", 0, true))
-		_, err := p.Send(t.Context(), text("T", "refused"))
+		_, err := p.Send(t.Context(), rig.Text("T", "refused"))
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
-		assert.Equal(t, numbers(3), contentAt(t, loneBroker(t, backUp(t, c), pocketmq.BrokerConfig{}), 0))
+		assert.Equal(t, rig.Numbers(3), rig.ContentAt(t, loneBroker(t, rig.BackUp(t, c), pocketmq.BrokerConfig{}), 0))
 	})
 }
 
 func TestIncompleteBackupDoesNotStart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, dir := loneBroker(t, "", pocketmq.BrokerConfig{}), t.TempDir()
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
 		refused := func() {
-			_, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: dir})
+			_, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: dir})
 			require.ErrorContains(t, err, "incomplete backup")
 			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Name: "broker-a", Dir: filepath.Join(dir, "broker-a-0"), NameServers: c.NameServerAddrs(), Transport: c.Transport()})
 			require.NoError(t, err)
@@ -185,15 +179,15 @@ func TestIncompleteBackupDoesNotStart(t *testing.T) {
 		require.ErrorContains(t, c.Backup(t.Context(), dir), `"notes.txt"`)
 		require.NoError(t, os.Remove(notes))
 		require.NoError(t, c.Backup(t.Context(), dir))
-		assert.Equal(t, numbers(3), contentAt(t, loneBroker(t, dir, pocketmq.BrokerConfig{}), 0))
+		assert.Equal(t, rig.Numbers(3), rig.ContentAt(t, loneBroker(t, dir, pocketmq.BrokerConfig{}), 0))
 	})
 }
 
 func TestBackupRefusals(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, own := t.Context(), t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: own, Groups: pair(1, pocketmq.BrokerConfig{})})
-		for _, dir := range []string{"", own, backUp(t, c)} {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: own, Groups: rig.Pair(1, pocketmq.BrokerConfig{})})
+		for _, dir := range []string{"", own, rig.BackUp(t, c)} {
 			require.ErrorIs(t, c.Backup(ctx, dir), pocketmq.ErrInvalidConfig, dir)
 		}
 		assert.NoFileExists(t, filepath.Join(own, "BACKUP-INCOMPLETE"))
@@ -206,7 +200,7 @@ func TestBackupRefusals(t *testing.T) {
 }
 
 func TestAbandonedRemoteBackupReleasesTheLog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := loneBroker(t, "", pocketmq.BrokerConfig{Retention: time.Minute})
 		body := make([]byte, 1<<20)
 		_, _ = rand.Read(body) // not compressible
@@ -217,7 +211,7 @@ func TestAbandonedRemoteBackupReleasesTheLog(t *testing.T) {
 		require.NoError(t, err)
 		first, err := protocol.Call(t.Context(), protocol.FromBrokerConn(conn), &protocol.ReadBackupRequest{})
 		require.NoError(t, err)
-		_, err = protocol.Call(t.Context(), masterConn(t, c), &protocol.ReadBackupRequest{Offset: int64(len(first.Data))})
+		_, err = protocol.Call(t.Context(), rig.MasterConn(t, c), &protocol.ReadBackupRequest{Offset: int64(len(first.Data))})
 		require.ErrorContains(t, err, "start it again")
 		time.Sleep(100 * time.Second)
 		assert.EqualValues(t, 1, c.Master("broker-a").Status().MinPosition)
@@ -233,12 +227,12 @@ func TestBackupReportsCorruptionAndKeepsWhatIsReadable(t *testing.T) {
 		"truncated": func(data []byte) []byte { return data[:bytes.Index(data, []byte("second"))] },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{})
-				sendPlain(t, c, text("T", "first"))
-				sendPlain(t, c, text("T", "second"))
-				fillLog(t, c)
-				sendPlain(t, c, text("T", "third"))
+				sendPlain(t, c, rig.Text("T", "first"))
+				sendPlain(t, c, rig.Text("T", "second"))
+				rig.FillLog(t, c)
+				sendPlain(t, c, rig.Text("T", "third"))
 				file := holding(t, c.Master("broker-a").Dir(), "second")
 				intact, err := os.ReadFile(file)
 				require.NoError(t, err)

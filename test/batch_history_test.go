@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const batchName = "batches" // of the group and its topic
@@ -28,7 +29,7 @@ type batchGroup struct {
 	rec           *testenv.Run
 	c             *pocketmq.Cluster
 	wg            sync.WaitGroup
-	handled, dead inbox
+	handled, dead rig.Inbox
 	acked         []string           // bodies; of the sender
 	co            *pocketmq.Consumer // of change
 
@@ -40,17 +41,17 @@ type batchGroup struct {
 func startBatchGroup(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end time.Time) *batchGroup {
 	g := &batchGroup{t: t, rec: rec, c: c}
 	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: batchName, ReadQueues: 1}))
-	consumer(t, c, pocketmq.ConsumerConfig{
-		Group: "batch-collector", Subscriptions: all(message.DLQTopic(batchName)), From: pocketmq.FromFirstOffset, Handler: g.dead.handler(""),
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{
+		Group: "batch-collector", Subscriptions: rig.All(message.DLQTopic(batchName)), From: pocketmq.FromFirstOffset, Handler: g.dead.Handler(""),
 	})
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
 	g.wg.Go(func() {
 		for i, rng := 0, rand.New(rand.NewPCG(rec.Seed, 30)); time.Now().Before(end); i++ {
 			body := fmt.Sprint([]string{"good ", "good ", "good ", "poison "}[rng.IntN(4)], i)
 			if i == 5 {
 				body = "hung"
 			}
-			_, err := p.Send(t.Context(), text(batchName, "%s", body))
+			_, err := p.Send(t.Context(), rig.Text(batchName, "%s", body))
 			rec.Op("send %s to %s: %v", body, batchName, err)
 			if err == nil {
 				g.acked = append(g.acked, body)
@@ -67,7 +68,7 @@ func startBatchGroup(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end ti
 func (g *batchGroup) change(rng *rand.Rand, end time.Time) {
 	ctx := g.t.Context()
 	cfg := pocketmq.ConsumerConfig{
-		Group: batchName, Subscriptions: all(batchName), From: pocketmq.FromFirstOffset, Pop: rng.IntN(2) == 0, Orderly: rng.IntN(2) == 0,
+		Group: batchName, Subscriptions: rig.All(batchName), From: pocketmq.FromFirstOffset, Pop: rng.IntN(2) == 0, Orderly: rng.IntN(2) == 0,
 		Concurrency: 3, BatchSize: 4, MaxCached: 8, MaxReconsume: 1000, ConsumeTimeout: 3 * time.Second,
 	}
 	if cfg.Pop {
@@ -81,7 +82,7 @@ func (g *batchGroup) change(rng *rand.Rand, end time.Time) {
 			g.co, err = g.c.StartConsumer(ctx, cfg) // nil after an error
 			g.rec.Op("start a consumer of %s with Pop %t, Orderly %t: %v", batchName, cfg.Pop, cfg.Orderly, err)
 		case rng.IntN(2) == 0:
-			g.rec.Op("rewind %s: %v", batchName, g.c.Admin().SetOffset(ctx, batchName, queue(batchName, "broker-a", 0), 0))
+			g.rec.Op("rewind %s: %v", batchName, g.c.Admin().SetOffset(ctx, batchName, rig.Queue(batchName, "broker-a", 0), 0))
 		default:
 			brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 			g.rec.Op("shut down the consumer of %s: %v", batchName, g.co.Shutdown(brief))
@@ -99,12 +100,12 @@ func (g *batchGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt, ti
 		g.rec.Op("handle %s with count %d", m.Body, m.ReconsumeTimes)
 		switch body := string(m.Body); {
 		case strings.HasPrefix(body, "poison"):
-			return pocketmq.Done(i, pocketmq.DeadLetterFirst(errTrial))
+			return pocketmq.Done(i, pocketmq.DeadLetterFirst(rig.ErrTrial))
 		case body == "hung" && timesOut && g.takeHang(ctx):
 			<-ctx.Done()
 			return pocketmq.Done(i, ctx.Err())
 		}
-		g.handled.put("", msgs[i:i+1])
+		g.handled.Put("", msgs[i:i+1])
 	}
 	return nil
 }
@@ -127,12 +128,12 @@ func (g *batchGroup) check(durable bool) {
 	t := g.t
 	g.wg.Wait()
 	assert.NoError(t, g.co.Close())
-	dead := g.dead.bodies()
+	dead := g.dead.Bodies()
 	for _, body := range dead {
 		assert.Contains(t, body, "poison", "a dead letter of %s", batchName)
 	}
 	if durable {
-		assert.Empty(t, missing(g.acked, slices.Concat(g.handled.bodies(), dead)), "messages of %s", batchName)
+		assert.Empty(t, missing(g.acked, slices.Concat(g.handled.Bodies(), dead)), "messages of %s", batchName)
 	}
 	lags, err := g.c.Admin().Lag(t.Context(), batchName)
 	require.NoError(t, err)

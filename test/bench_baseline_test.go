@@ -11,8 +11,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/pocketmq/pocketmq/remoting"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/remoting"
 )
 
 // echo is the TCP baseline: one loopback connection that carries length-prefixed requests and

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // A new group consumes the backlog of eight queues of one broker, in order and concurrently: messages a
@@ -17,8 +18,8 @@ func BenchmarkOrderlyVersusConcurrent(b *testing.B) {
 	for _, batch := range []int{1, 32} {
 		b.Run(fmt.Sprint("batches of ", batch), func(b *testing.B) {
 			const queues, messages = 8, 200 * benchBatch
-			c := run(b, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}, Dir: b.TempDir()})
-			p := producer(b, c, pocketmq.ProducerConfig{})
+			c := rig.Run(b, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}, Dir: b.TempDir()})
+			p := rig.Producer(b, c, pocketmq.ProducerConfig{})
 			ms := benchMessages(benchBody(128))
 			for range messages / benchBatch {
 				_, err := p.SendBatch(b.Context(), ms)
@@ -30,8 +31,8 @@ func BenchmarkOrderlyVersusConcurrent(b *testing.B) {
 					round++
 					got := newCounter()
 					begin := time.Now()
-					co := consumer(b, c, pocketmq.ConsumerConfig{
-						Group: fmt.Sprint("g", round), Subscriptions: all("T"), BatchSize: batch, Orderly: orderly, From: pocketmq.FromFirstOffset,
+					co := rig.Consumer(b, c, pocketmq.ConsumerConfig{
+						Group: fmt.Sprint("g", round), Subscriptions: rig.All("T"), BatchSize: batch, Orderly: orderly, From: pocketmq.FromFirstOffset,
 						Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error { got.add(len(msgs)); return nil },
 					})
 					got.wait(messages)
@@ -52,8 +53,8 @@ func BenchmarkPollVersusConsumer(b *testing.B) {
 	for _, batch := range []int{1, 10, 32} {
 		b.Run(fmt.Sprint("batches of ", batch), func(b *testing.B) {
 			const messages = 200 * benchBatch
-			c := run(b, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, Dir: b.TempDir()})
-			p := producer(b, c, pocketmq.ProducerConfig{})
+			c := rig.Run(b, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, Dir: b.TempDir()})
+			p := rig.Producer(b, c, pocketmq.ProducerConfig{})
 			ms := benchMessages(benchBody(128))
 			for range messages / benchBatch {
 				_, err := p.SendBatch(b.Context(), ms)
@@ -63,7 +64,7 @@ func BenchmarkPollVersusConsumer(b *testing.B) {
 			poll := func() (int, time.Duration) {
 				round++
 				begin := time.Now()
-				co := puller(b, c, pocketmq.PullConsumerConfig{Group: fmt.Sprint("g", round), Subscriptions: all("T"), PullBatchSize: batch, From: pocketmq.FromFirstOffset})
+				co := puller(b, c, pocketmq.PullConsumerConfig{Group: fmt.Sprint("g", round), Subscriptions: rig.All("T"), PullBatchSize: batch, From: pocketmq.FromFirstOffset})
 				for got := 0; got < messages; {
 					msgs, err := co.Poll(b.Context())
 					require.NoError(b, err)
@@ -77,8 +78,8 @@ func BenchmarkPollVersusConsumer(b *testing.B) {
 				round++
 				got := newCounter()
 				begin := time.Now()
-				co := consumer(b, c, pocketmq.ConsumerConfig{
-					Group: fmt.Sprint("g", round), Subscriptions: all("T"), BatchSize: batch, PullBatchSize: batch, From: pocketmq.FromFirstOffset,
+				co := rig.Consumer(b, c, pocketmq.ConsumerConfig{
+					Group: fmt.Sprint("g", round), Subscriptions: rig.All("T"), BatchSize: batch, PullBatchSize: batch, From: pocketmq.FromFirstOffset,
 					Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error { got.add(len(msgs)); return nil },
 				})
 				got.wait(messages)

@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // costRound is the number of messages with which a path is warmed up, and then measured.
@@ -116,12 +117,12 @@ func sendingOrdinary(send func(context.Context, *pocketmq.Producer, []*pocketmq.
 
 func sendingAs(ordinary bool, send func(context.Context, *pocketmq.Producer, []*pocketmq.Message) error) costPath {
 	return func(t *testing.T, c *pocketmq.Cluster) func() {
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		msgs := slices.Repeat([]*pocketmq.Message{{Topic: "T", Body: make([]byte, 128)}}, 256)
 		ctx := context.Background()
 		if ordinary {
 			ctx = t.Context()
-			for i, id := range numbers(len(msgs)) {
+			for i, id := range rig.Numbers(len(msgs)) {
 				msgs[i] = &pocketmq.Message{
 					Topic: "orders", Body: msgs[i].Body, Tag: "created", Keys: []string{"order-" + id}, ShardingKey: id,
 					Properties: map[string]string{"region": "eu", "source": "checkout"},
@@ -198,7 +199,7 @@ func consuming(cfg pocketmq.ConsumerConfig) costPath {
 	return func(t *testing.T, c *pocketmq.Cluster) func() {
 		sendingBatches(t, c)
 		finish, cfg := make(chan int), cfg
-		cfg.Group, cfg.Subscriptions, cfg.From = "g", all("T"), pocketmq.FromFirstOffset
+		cfg.Group, cfg.Subscriptions, cfg.From = "g", rig.All("T"), pocketmq.FromFirstOffset
 		cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 			select {
 			case finish <- len(msgs):
@@ -206,7 +207,7 @@ func consuming(cfg pocketmq.ConsumerConfig) costPath {
 			}
 			return nil
 		}
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		return func() {
 			for handled := 0; handled < costRound; handled += <-finish {
 				synctest.Wait()
@@ -220,8 +221,8 @@ func poppingForHandlers(t *testing.T, c *pocketmq.Cluster) func() {
 	const workers = 16
 	sendingBatches(t, c)
 	finish := make(chan struct{})
-	consumer(t, c, pocketmq.ConsumerConfig{
-		Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Pop: true, Concurrency: workers,
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{
+		Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Pop: true, Concurrency: workers,
 		Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			select {
 			case <-finish:
@@ -243,7 +244,7 @@ func poppingForHandlers(t *testing.T, c *pocketmq.Cluster) func() {
 func popping(t *testing.T, c *pocketmq.Cluster) func() {
 	sendingBatches(t, c)
 	ctx := t.Context()
-	s, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+	s, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset})
 	require.NoError(t, err)
 	return func() {
 		for range costRound / 32 {

@@ -12,11 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // The limits are a little above the counts, which -v prints.
 func TestFsyncsPerMessageDoNotRise(t *testing.T) {
-	ofMemory(t, "over the wire, concurrent sends form other groups")
+	rig.SkipUnlessMemory(t, "over the wire, concurrent sends form other groups")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as in TestCostPerMessageDoesNotRise
 	pull, pop, lite, oneKey := durableMode{}, durableMode{pop: true}, durableMode{keys: 1000}, durableMode{keys: 1}
 	for _, tc := range []struct {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // BenchmarkSQLVersusTags consumes the same part of a backlog with an SQL filter (msgs/s)
@@ -18,8 +19,8 @@ func BenchmarkSQLVersusTags(b *testing.B) {
 	for _, every := range []int{1, 2, 16} {
 		b.Run(fmt.Sprint("1 in ", every), func(b *testing.B) {
 			const messages = 200 * benchBatch
-			c := run(b, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, Dir: b.TempDir()})
-			p := producer(b, c, pocketmq.ProducerConfig{})
+			c := rig.Run(b, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, Dir: b.TempDir()})
+			p := rig.Producer(b, c, pocketmq.ProducerConfig{})
 			ms := benchMessages(benchBody(128))
 			for i, m := range ms {
 				m.Tag = fmt.Sprint("tag", i%every)
@@ -35,7 +36,7 @@ func BenchmarkSQLVersusTags(b *testing.B) {
 					round++
 					got := newCounter()
 					begin := time.Now()
-					co := consumer(b, c, pocketmq.ConsumerConfig{
+					co := rig.Consumer(b, c, pocketmq.ConsumerConfig{
 						Group: fmt.Sprint("g", round), Subscriptions: map[string]pocketmq.Filter{"T": f}, BatchSize: 32, From: pocketmq.FromFirstOffset,
 						Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error { got.add(len(msgs)); return nil },
 					})

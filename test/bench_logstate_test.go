@@ -12,13 +12,14 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func benchProducer(b *testing.B, over pocketmq.Transport) (*pocketmq.Cluster, *pocketmq.Producer) {
 	c, err := pocketmq.StartCluster(b.Context(), pocketmq.ClusterConfig{Dir: b.TempDir(), Transport: over, Topics: map[string]int{"T": 4}})
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, c.Close()) })
-	return c, producer(b, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+	return c, rig.Producer(b, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 		return pocketmq.TransactionUnknown, nil
 	}})
 }
@@ -62,12 +63,12 @@ func BenchmarkMillionPending(b *testing.B) {
 		return float64(m.HeapAlloc) / (1 << 20)
 	}
 	for name, q := range map[string]*protocol.SendMessageRequest{
-		"timers": rawMessage("T", "x", message.PropTimerDelaySec, "3600"), "transactions": rawPrepare("T", "x"),
+		"timers": rig.RawMessage("T", "x", message.PropTimerDelaySec, "3600"), "transactions": rig.RawPrepare("T", "x"),
 	} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				c, _ := benchProducer(b, nil)
-				conn, before := dial(b, c, "broker-a"), heap()
+				conn, before := rig.Dial(b, c, "broker-a"), heap()
 				for range 1_000_000 {
 					if _, err := conn.SendMessage(b.Context(), q); err != nil {
 						b.Fatal(err)
@@ -90,7 +91,7 @@ func BenchmarkTimerLateness(b *testing.B) {
 		c, p := benchProducer(b, nil)
 		start, arrived := time.Now().Add(3*time.Second).Truncate(time.Millisecond), make(chan time.Duration, n)
 		due := func(i int32) time.Time { return start.Add(time.Duration(i/10) * time.Millisecond) }
-		consumer(b, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+		rig.Consumer(b, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 			for _, m := range msgs {
 				arrived <- time.Since(due(m.Flag))
 			}

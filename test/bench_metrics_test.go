@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/node/metrics"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // BenchmarkMetricsPerSend compares an in-memory send of 128 bytes with the counting that
@@ -20,8 +21,8 @@ func BenchmarkMetricsPerSend(b *testing.B) {
 	ctx := b.Context()
 	c, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
 	require.NoError(b, err)
-	defer stop(b, c)
-	p, m := producer(b, c, pocketmq.ProducerConfig{}), &pocketmq.Message{Topic: "orders", Body: make([]byte, 128)}
+	defer rig.Stop(b, c)
+	p, m := rig.Producer(b, c, pocketmq.ProducerConfig{}), &pocketmq.Message{Topic: "orders", Body: make([]byte, 128)}
 	for b.Loop() {
 		if _, err := p.Send(ctx, m); err != nil {
 			b.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // The cost and speed of replication, as ratios within one run:
@@ -27,7 +28,7 @@ func replicatedCluster(b *testing.B, slaves int, mode pocketmq.ReplicationMode) 
 	b.Helper()
 	c, p := benchClusterOf(b, pocketmq.ClusterConfig{
 		Dir: b.TempDir(), Topics: map[string]int{"T": 4},
-		Groups: pair(slaves, pocketmq.BrokerConfig{Replication: mode, CommitLogFileSize: 64 << 20}),
+		Groups: rig.Pair(slaves, pocketmq.BrokerConfig{Replication: mode, CommitLogFileSize: 64 << 20}),
 	})
 	benchSend(b, p, benchBody(128))
 	slavesHaveAll(b, c)
@@ -81,13 +82,13 @@ func BenchmarkReplicationFailover(b *testing.B) {
 	for range benchRounds {
 		c, p := benchClusterOf(b, pocketmq.ClusterConfig{
 			Dir: b.TempDir(), Topics: map[string]int{"T": 4}, Timings: timings,
-			Groups: pair(2, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}),
+			Groups: rig.Pair(2, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}),
 		})
 		benchSend(b, p, benchBody(128))
-		require.NoError(b, c.Kill("broker-a", masterOf(c)))
+		require.NoError(b, c.Kill("broker-a", rig.MasterOf(c)))
 		killed := time.Now()
 		for {
-			_, err := p.Send(b.Context(), text("T", "x"))
+			_, err := p.Send(b.Context(), rig.Text("T", "x"))
 			if err == nil {
 				break
 			}
@@ -109,7 +110,7 @@ func BenchmarkReplicationFailover(b *testing.B) {
 func BenchmarkReplicationCatchUp(b *testing.B) {
 	dir := b.TempDir()
 	c, p := benchClusterOf(b, pocketmq.ClusterConfig{
-		Dir: dir, Topics: map[string]int{"T": 4}, Groups: pair(1, pocketmq.BrokerConfig{CommitLogFileSize: 16 << 20}),
+		Dir: dir, Topics: map[string]int{"T": 4}, Groups: rig.Pair(1, pocketmq.BrokerConfig{CommitLogFileSize: 16 << 20}),
 	})
 	batch := benchMessages(benchBody(1024))
 	for range 128 << 20 / (1024 * benchBatch) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // The latency is virtual, so the counts do not depend on the machine. A pop of 128 messages, and their
@@ -18,14 +19,14 @@ func TestRequestsAndLogWritesPerPoppedMessage(t *testing.T) {
 	t.Parallel()
 	for _, concurrency := range []int{1, 20} {
 		t.Run(fmt.Sprint(concurrency), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				const n = 10_000
 				c := backlogOf(t, n, pocketmq.ClusterConfig{})
 				c.Links().Delay("*", "broker-a", 100*time.Microsecond)
 				before := c.Master("broker-a").Status().WrittenPosition
 				got := startBilling(t, c, pocketmq.ConsumerConfig{Concurrency: concurrency})
 				time.Sleep(5 * time.Second)
-				require.Equal(t, numbers(n), got.bodies())
+				require.Equal(t, rig.Numbers(n), got.Bodies())
 				requests := requestsAt(c, protocol.CodePopMessage, protocol.CodeNotification, protocol.CodeAckMessage, protocol.CodeBatchAck,
 					protocol.CodeChangeInvisibleTime)
 				writes := c.Master("broker-a").Status().WrittenPosition - before

@@ -15,6 +15,7 @@ import (
 	"github.com/tidwall/wal"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // W5, W6, W8 and W9: workloads bound by the store. See bench_workloads_test.go.
@@ -97,8 +98,8 @@ func BenchmarkW5(b *testing.B) {
 		ms := benchMessages(body)
 		got := newCounter()
 		for i := range benchGroups {
-			consumer(b, c, pocketmq.ConsumerConfig{
-				Group: fmt.Sprint("g", i), Subscriptions: all("T"), BatchSize: 32,
+			rig.Consumer(b, c, pocketmq.ConsumerConfig{
+				Group: fmt.Sprint("g", i), Subscriptions: rig.All("T"), BatchSize: 32,
 				Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					got.add(len(msgs))
 					return nil
@@ -275,8 +276,8 @@ func BenchmarkW9(b *testing.B) {
 			got := newCounter()
 			group++
 			begin := time.Now()
-			catchUp := consumer(b, c, pocketmq.ConsumerConfig{
-				Group: fmt.Sprint("g", group), Subscriptions: all("T"), BatchSize: 32, From: pocketmq.FromFirstOffset,
+			catchUp := rig.Consumer(b, c, pocketmq.ConsumerConfig{
+				Group: fmt.Sprint("g", group), Subscriptions: rig.All("T"), BatchSize: 32, From: pocketmq.FromFirstOffset,
 				Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					got.add(len(msgs))
 					return nil

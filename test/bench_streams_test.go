@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var (
@@ -42,7 +43,7 @@ func BenchmarkLightQueues(b *testing.B) {
 		if err != nil {
 			b.Skip("open files are counted on Linux only")
 		}
-		last, err := dial(b, c, "broker-a").GetMaxOffset(b.Context(), &protocol.GetMaxOffsetRequest{Topic: message.LightQueue("device-" + strconv.Itoa(queues-1))})
+		last, err := rig.Dial(b, c, "broker-a").GetMaxOffset(b.Context(), &protocol.GetMaxOffsetRequest{Topic: message.LightQueue("device-" + strconv.Itoa(queues-1))})
 		require.NoError(b, err)
 		require.EqualValues(b, 10**benchKeys/queues, last.Offset)
 		return float64(stats.HeapAlloc), len(open)
@@ -65,7 +66,7 @@ func BenchmarkCompactedDiskUse(b *testing.B) {
 	for b.Loop() {
 		c, err := pocketmq.StartCluster(b.Context(), pocketmq.ClusterConfig{Dir: b.TempDir(), CompactedTopics: map[string]int{"T": queues}, Timings: pocketmq.Timings{Compaction: interval}})
 		require.NoError(b, err)
-		p, value, peak := producer(b, c, pocketmq.ProducerConfig{}), make([]byte, 100), int64(0)
+		p, value, peak := rig.Producer(b, c, pocketmq.ProducerConfig{}), make([]byte, 100), int64(0)
 		dirBytes := func() (bytes int64) {
 			_ = filepath.WalkDir(c.Master("broker-a").Dir(), func(_ string, e fs.DirEntry, err error) error {
 				if err == nil && !e.IsDir() {
@@ -98,7 +99,7 @@ func BenchmarkCompactedDiskUse(b *testing.B) {
 		require.NoError(b, c.Admin().Compact(b.Context(), "T"))
 		live, keys := 0, 0
 		for id := range queues {
-			for _, m := range readCompacted(b, dial(b, c, "broker-a"), id) {
+			for _, m := range readCompacted(b, rig.Dial(b, c, "broker-a"), id) {
 				live, keys = live+m.StoreSize, keys+1
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // The TCP benchmarks compare calls over loopback TCP with the same calls in memory, and with a raw
@@ -174,7 +175,7 @@ func BenchmarkTCPPull32(b *testing.B) {
 	sizes128and1K(b, func(b *testing.B, size int) {
 		const pulls = 100
 		body := benchBody(size)
-		q := queue("T", "broker-a", 0)
+		q := rig.Queue("T", "broker-a", 0)
 		filled := func(over pocketmq.Transport) *pocketmq.PullConsumer {
 			c, p := tcpCluster(b, over)
 			for range pulls * 32 {
@@ -241,8 +242,8 @@ func BenchmarkTCPLatency(b *testing.B) {
 			mu.Unlock()
 			arrived.add(1)
 		}
-		consumer(b, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), BatchSize: 32,
+		rig.Consumer(b, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), BatchSize: 32,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				for _, m := range msgs {
 					arrive(m.Body)

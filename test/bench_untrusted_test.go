@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // attacks are what untrusted clients do to a server until stop is closed.
@@ -108,8 +109,8 @@ func BenchmarkUnderAttack(b *testing.B) {
 	slices.Sort(names)
 	for _, name := range names {
 		b.Run(name, func(b *testing.B) {
-			c := run(b, pocketmq.ClusterConfig{Transport: overTCP(), Topics: map[string]int{"T": 4}, Dir: b.TempDir()})
-			p := producer(b, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+			c := rig.Run(b, pocketmq.ClusterConfig{Transport: overTCP(), Topics: map[string]int{"T": 4}, Dir: b.TempDir()})
+			p := rig.Producer(b, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 			msg := &pocketmq.Message{Topic: "T", Body: benchBody(128)}
 			latencies := func(d time.Duration) (p50, p99 float64) {
 				var all []float64

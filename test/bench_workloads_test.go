@@ -16,6 +16,7 @@ import (
 	"github.com/tidwall/wal"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // The benchmarks W1 to W9 compare the library with bare tidwall/wal, which writes bodies of the same size, in
@@ -100,7 +101,7 @@ func benchCluster(b *testing.B) (*pocketmq.Cluster, *pocketmq.Producer) {
 
 func benchClusterOf(b *testing.B, cfg pocketmq.ClusterConfig) (*pocketmq.Cluster, *pocketmq.Producer) {
 	b.Helper()
-	c, err := startCluster(b.Context(), b, cfg)
+	c, err := rig.StartCluster(b.Context(), b, cfg)
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, c.Close()) })
 	p, err := c.StartProducer(b.Context(), pocketmq.ProducerConfig{})
@@ -372,13 +373,13 @@ func BenchmarkW4(b *testing.B) {
 		ms := benchMessages(body)
 		got := newCounter()
 		consumerConfig := pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), BatchSize: 32,
+			Group: "g", Subscriptions: rig.All("T"), BatchSize: 32,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				got.add(len(msgs))
 				return nil
 			},
 		}
-		consumer(b, c, consumerConfig)
+		rig.Consumer(b, c, consumerConfig)
 		sent := int64(0)
 
 		raw := newRawLog(b)
@@ -454,7 +455,7 @@ func BenchmarkW4(b *testing.B) {
 			return nil
 		}
 		b.ReportMetric(mallocs(func() {
-			consumer(b, c, consumerConfig)
+			rig.Consumer(b, c, consumerConfig)
 			catchUp.wait(total)
 		})/float64(total), "allocs/consumed")
 	})
@@ -478,8 +479,8 @@ func BenchmarkW4Latency(b *testing.B) {
 			mu.Unlock()
 			arrived.add(1)
 		}
-		consumer(b, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), BatchSize: 32,
+		rig.Consumer(b, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), BatchSize: 32,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				for _, m := range msgs {
 					arrive(m.Body)

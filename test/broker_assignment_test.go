@@ -11,12 +11,13 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestBrokerAssignsQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
-		conn, members := protocol.FromBrokerConn(dial(t, c, "broker-a")), 0
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
+		conn, members := protocol.FromBrokerConn(rig.Dial(t, c, "broker-a")), 0
 		query := func(q protocol.QueryAssignmentRequest) string {
 			resp, err := protocol.Call(t.Context(), conn, &q)
 			require.NoError(t, err)
@@ -31,7 +32,7 @@ func TestBrokerAssignsQueues(t *testing.T) {
 		}
 		shares := func(n int, strategy string, mode pocketmq.ConsumeMode) (all []string) {
 			for ; members < n; members++ {
-				_, err := dial(t, c, "broker-a").Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: fmt.Sprint(members), Consumers: []protocol.ConsumerData{{Group: "g"}}})
+				_, err := rig.Dial(t, c, "broker-a").Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: fmt.Sprint(members), Consumers: []protocol.ConsumerData{{Group: "g"}}})
 				require.NoError(t, err)
 			}
 			require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "g", "T", mode))
@@ -57,8 +58,8 @@ func TestBrokerAssignsQueues(t *testing.T) {
 }
 
 func TestConsumeModeIsAGroupSetting(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: pair(2, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: rig.Pair(2, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})})
 		time.Sleep(10 * time.Second)
 		ctx, a := t.Context(), c.Admin()
 		modes := func() []protocol.GroupRequestMode {

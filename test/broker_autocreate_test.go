@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // queuesByGroup returns a topic's write queues as each running master has them.
@@ -22,7 +23,7 @@ func queuesByGroup(t *testing.T, c *pocketmq.Cluster, topic string) map[string]i
 		if !b.Status().Writable {
 			continue
 		}
-		if resp, err := dialMember(t, c, b.Name(), b.ID()).GetTopicConfig(t.Context(), &protocol.GetTopicConfigRequest{Topic: topic}); err == nil {
+		if resp, err := rig.DialMember(t, c, b.Name(), b.ID()).GetTopicConfig(t.Context(), &protocol.GetTopicConfigRequest{Topic: topic}); err == nil {
 			queues[b.Name()] = resp.Config.WriteQueues
 		}
 	}
@@ -32,15 +33,15 @@ func queuesByGroup(t *testing.T, c *pocketmq.Cluster, topic string) map[string]i
 // sendRaw sends to one broker, as any client does that knows only the template's route.
 func sendRaw(t *testing.T, c *pocketmq.Cluster, group, topic string) {
 	t.Helper()
-	_, err := dial(t, c, group).SendMessage(t.Context(), &protocol.SendMessageRequest{
+	_, err := rig.Dial(t, c, group).SendMessage(t.Context(), &protocol.SendMessageRequest{
 		ProducerGroup: "P", Topic: topic, DefaultTopic: message.AutoCreateTopic, DefaultTopicQueues: 4, BornTime: time.Now(), Body: []byte("x"),
 	})
 	assert.NoError(t, err)
 }
 
 func TestOneSendCreatesItsTopicOnEveryMasterThatAllowsIt(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, NameServers: 2, Groups: []pocketmq.BrokerGroup{
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, NameServers: 2, Groups: []pocketmq.BrokerGroup{
 			{Name: "a"},
 			{Name: "b", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, DefaultTopicQueues: 2}},
 			{Name: "strict", Config: pocketmq.BrokerConfig{DisableAutoCreateTopic: true}},
@@ -48,9 +49,9 @@ func TestOneSendCreatesItsTopicOnEveryMasterThatAllowsIt(t *testing.T) {
 		sendRaw(t, c, "a", "T")
 		assert.Equal(t, map[string]int{"a": 4, "b": 2}, queuesByGroup(t, c, "T"))
 
-		p, used := producer(t, c, pocketmq.ProducerConfig{}), make(map[string]int)
+		p, used := rig.Producer(t, c, pocketmq.ProducerConfig{}), make(map[string]int)
 		for range 6 {
-			sent, err := p.Send(t.Context(), text("T", "x"))
+			sent, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 			used[sent.Queue.BrokerName]++
 		}
@@ -59,10 +60,10 @@ func TestOneSendCreatesItsTopicOnEveryMasterThatAllowsIt(t *testing.T) {
 }
 
 func TestShardingKeysDoNotMoveWhileATopicIsAutoCreated(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
-		early := producer(t, c, pocketmq.ProducerConfig{})
-		sendNow(t, early, text("other", "x")) // it caches the template's route
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
+		early := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.SendNow(t, early, rig.Text("other", "x")) // it caches the template's route
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "c"}))
 		c.Inject(pocketmq.Fault{Code: protocol.CodeCreateTopic, Delay: 100 * time.Millisecond})
 
@@ -71,7 +72,7 @@ func TestShardingKeysDoNotMoveWhileATopicIsAutoCreated(t *testing.T) {
 		for i := range 4 {
 			p := early
 			if i > 0 {
-				p = producer(t, c, pocketmq.ProducerConfig{})
+				p = rig.Producer(t, c, pocketmq.ProducerConfig{})
 			}
 			senders.Go(func() {
 				for round := range 3 {
@@ -93,8 +94,8 @@ func TestShardingKeysDoNotMoveWhileATopicIsAutoCreated(t *testing.T) {
 }
 
 func TestConcurrentFirstSendsAtSeveralMastersDoNotWaitForEachOther(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c")})
 		begun := time.Now()
 		var senders sync.WaitGroup
 		for _, group := range []string{"a", "a", "b", "b"} {
@@ -107,8 +108,8 @@ func TestConcurrentFirstSendsAtSeveralMastersDoNotWaitForEachOther(t *testing.T)
 }
 
 func TestMastersThatMissedAnAutoCreationCatchUp(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "killed", "paused")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "killed", "paused")})
 		require.NoError(t, c.Kill("killed", 0))
 		require.NoError(t, c.Pause("paused", 0))
 		begun := time.Now()
@@ -128,8 +129,8 @@ func TestMastersThatMissedAnAutoCreationCatchUp(t *testing.T) {
 }
 
 func TestAutoCreationRespectsAdministrativeChanges(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
 		admin := c.Admin()
 		require.NoError(t, admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "existing", ReadQueues: 6, Brokers: []string{"b"}}))
 		for _, topic := range []string{"existing", "deleted", "changed"} {
@@ -146,14 +147,14 @@ func TestAutoCreationRespectsAdministrativeChanges(t *testing.T) {
 }
 
 func TestANewTopicReachesABrokerWhoseWritesWereEnabledAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
 		require.NoError(t, c.Admin().WipeWritePerm(t.Context(), "b"))
 		require.NoError(t, c.Admin().AddWritePerm(t.Context(), "b"))
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 8 { // the first send goes to either broker
 			topic := fmt.Sprint("T", i)
-			_, err := p.Send(t.Context(), text(topic, "x"))
+			_, err := p.Send(t.Context(), rig.Text(topic, "x"))
 			require.NoError(t, err)
 			time.Sleep(time.Second)
 			route, err := c.Admin().Route(t.Context(), topic)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // Locks here are requested by typed requests, as any client could.
@@ -31,14 +32,14 @@ func unlock(t testing.TB, conn protocol.BrokerConn, group, client string, queues
 }
 
 func TestABrokerLocksAQueueForOneClient(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
-		conn := dial(t, c, "broker-a")
-		q0, q1 := queue("T", "broker-a", 0), queue("T", "broker-a", 1)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
+		conn := rig.Dial(t, c, "broker-a")
+		q0, q1 := rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 1)
 
 		assert.Equal(t, []pocketmq.MessageQueue{q0}, lock(t, conn, "g", "c1", q0))
 		assert.Equal(t, []pocketmq.MessageQueue{q1}, lock(t, conn, "g", "c2", q0, q1))
-		assert.Empty(t, lock(t, conn, "g", "c1", queue(strings.Repeat("T", 600), "broker-a", 0)), "an overlong name")
+		assert.Empty(t, lock(t, conn, "g", "c1", rig.Queue(strings.Repeat("T", 600), "broker-a", 0)), "an overlong name")
 		g, ok := c.Broker("broker-a", 0).Group("g")
 		assert.False(t, ok, "locks alone create no group: %v", g)
 
@@ -54,25 +55,25 @@ func TestABrokerLocksAQueueForOneClient(t *testing.T) {
 }
 
 func TestLocksOutliveTheConnectionButNotTheBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		q := queue("T", "broker-a", 0)
-		conn := dial(t, c, "broker-a")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		q := rig.Queue("T", "broker-a", 0)
+		conn := rig.Dial(t, c, "broker-a")
 		require.Len(t, lock(t, conn, "g", "c1", q), 1)
 		require.NoError(t, conn.Close())
-		assert.Empty(t, lock(t, dial(t, c, "broker-a"), "g", "c2", q))
+		assert.Empty(t, lock(t, rig.Dial(t, c, "broker-a"), "g", "c2", q))
 
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		assert.Len(t, lock(t, dial(t, c, "broker-a"), "g", "c2", q), 1)
+		assert.Len(t, lock(t, rig.Dial(t, c, "broker-a"), "g", "c2", q), 1)
 	})
 }
 
 func TestIllegalLocksAreRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
-		q := []pocketmq.MessageQueue{queue("T", "broker-a", 0)}
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
+		q := []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0)}
 		for name, as := range map[string][2]string{"group": {"no/group", "c"}, "no group": {"", "c"}, "client": {"g", ""}} {
 			var answered *pocketmq.Error
 			_, err := conn.LockQueues(t.Context(), &protocol.LockQueuesRequest{Group: as[0], ClientID: as[1], Queues: q})
@@ -84,10 +85,10 @@ func TestIllegalLocksAreRefused(t *testing.T) {
 }
 
 func TestFaultsActOnLocks(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
-		q := queue("T", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
+		q := rig.Queue("T", "broker-a", 0)
 		refused := c.Inject(pocketmq.Fault{Code: protocol.CodeLockQueues, Topic: "T", Group: "g", Times: 1, Err: pocketmq.ErrBrokerBusy})
 		_, err := conn.LockQueues(t.Context(), &protocol.LockQueuesRequest{Group: "g", ClientID: "c1", Queues: []pocketmq.MessageQueue{q}})
 		assert.Error(t, err)
@@ -99,7 +100,7 @@ func TestFaultsActOnLocks(t *testing.T) {
 		_, err = conn.UnlockQueues(t.Context(), &protocol.UnlockQueuesRequest{Group: "g", ClientID: "c1", Queues: queues, Oneway: true})
 		require.NoError(t, err)
 		synctest.Wait()
-		queues[0] = queue("U", "broker-a", 9) // the caller's again
+		queues[0] = rig.Queue("U", "broker-a", 9) // the caller's again
 		assert.Equal(t, 1, late.Hits())
 		assert.Empty(t, lock(t, conn, "g", "c2", q), "a oneway request does not wait for what delays it")
 		time.Sleep(time.Second)
@@ -114,17 +115,17 @@ func TestLockThatAMemberReliesOnIsHeldAtItsBroker(t *testing.T) {
 	t.Parallel()
 	for healed := time.Duration(0); healed < 10*time.Second; healed += 250 * time.Millisecond {
 		t.Run(healed.String(), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-				var in inbox
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+				var in rig.Inbox
 				start := func(name string) *pocketmq.Consumer {
-					return consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: name, Subscriptions: all("T"), Orderly: true, Handler: in.handler(name)})
+					return rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: name, Subscriptions: rig.All("T"), Orderly: true, Handler: in.Handler(name)})
 				}
 				other, co := start("other"), start("m")
-				links(t, c).Delay(co.ClientID(), "broker-a/0", 1200*time.Millisecond)
+				rig.Links(t, c).Delay(co.ClientID(), "broker-a/0", 1200*time.Millisecond)
 				require.NoError(t, other.Shutdown(t.Context()))
 				time.Sleep(healed)
-				links(t, c).HealAll()
+				rig.Links(t, c).HealAll()
 				for range 200 {
 					time.Sleep(50 * time.Millisecond)
 					synctest.Wait()

@@ -15,20 +15,21 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestOriginIsOnEveryDelivery(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-			in.put("c", msgs)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			in.Put("c", msgs)
 			if msgs[0].ReconsumeTimes == 0 {
 				return errors.New("again")
 			}
 			return nil
 		}})
-		conn, body := dial(t, c, "broker-a"), []byte("x")
+		conn, body := rig.Dial(t, c, "broker-a"), []byte("x")
 		for _, props := range []string{"", "CLUSTER\x01other\x02TRACE_ON\x01false"} {
 			for _, q := range []protocol.SendMessageRequest{
 				{Body: body, Properties: props},
@@ -41,9 +42,9 @@ func TestOriginIsOnEveryDelivery(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		require.Len(t, in.arrivals(), 16)
-		for _, a := range in.arrivals() {
-			m := a.msg
+		require.Len(t, in.Arrivals(), 16)
+		for _, a := range in.Arrivals() {
+			m := a.Msg
 			assert.Equal(t, []string{"DefaultCluster", "DefaultRegion", "true"}, []string{m.Property("CLUSTER"), m.Property("MSG_REGION"), m.Property("TRACE_ON")})
 			assert.Nil(t, m.Properties)
 		}
@@ -51,11 +52,11 @@ func TestOriginIsOnEveryDelivery(t *testing.T) {
 }
 
 func TestOriginNeverMakesPropertiesTooLongForJava(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		const origin = len("CLUSTER DefaultCluster MSG_REGION DefaultRegion TRACE_ON true ")
 		for _, spare := range []int{0, origin - 1, origin} {
 			for level := range 2 {
@@ -70,37 +71,37 @@ func TestOriginNeverMakesPropertiesTooLongForJava(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		require.Len(t, in.arrivals(), 9)
-		for _, a := range in.arrivals() {
-			assert.LessOrEqual(t, a.msg.StoreSize-message.MinRecordSize-len("Tx"), message.MaxPropertiesLength)
-			assert.Equal(t, int(a.msg.Flag) == origin, a.msg.Property("CLUSTER") != "")
+		require.Len(t, in.Arrivals(), 9)
+		for _, a := range in.Arrivals() {
+			assert.LessOrEqual(t, a.Msg.StoreSize-message.MinRecordSize-len("Tx"), message.MaxPropertiesLength)
+			assert.Equal(t, int(a.Msg.Flag) == origin, a.Msg.Property("CLUSTER") != "")
 		}
 	})
 }
 
 func TestASenderCannotMarkAnInnerBatch(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		for _, flag := range []int32{message.FlagNeedUnwrap, message.FlagInnerBatch} {
-			q := rawMessage("T", "x")
+			q := rig.RawMessage("T", "x")
 			q.SysFlag = flag
-			_, err := dial(t, c, "broker-a").SendMessage(t.Context(), q)
+			_, err := rig.Dial(t, c, "broker-a").SendMessage(t.Context(), q)
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 		}
 	})
 }
 
 func TestOriginIsAddedOnEveryReadAndNotStored(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
-		var pulled, popped, filtered inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "pull", Subscriptions: all("T"), Handler: pulled.handler("c")})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "pop", Pop: true, Subscriptions: all("T"), Handler: popped.handler("c")})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "sql", Handler: filtered.handler("c"),
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+		var pulled, popped, filtered rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "pull", Subscriptions: rig.All("T"), Handler: pulled.Handler("c")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "pop", Pop: true, Subscriptions: rig.All("T"), Handler: popped.Handler("c")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "sql", Handler: filtered.Handler("c"),
 			Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.SQL("CLUSTER = 'DefaultCluster' AND TRACE_ON = 'true'")}})
 		var seen []*pocketmq.MessageExt
-		p := producer(t, c, pocketmq.ProducerConfig{CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			seen = append(seen, m)
 			return pocketmq.TransactionCommit, nil
 		}})
@@ -110,11 +111,11 @@ func TestOriginIsAddedOnEveryReadAndNotStored(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		require.NoError(t, p.Close())
 
-		for _, in := range []*inbox{&pulled, &popped, &filtered} {
-			require.Len(t, in.arrivals(), 1)
-			seen = append(seen, in.arrivals()[0].msg)
+		for _, in := range []*rig.Inbox{&pulled, &popped, &filtered} {
+			require.Len(t, in.Arrivals(), 1)
+			seen = append(seen, in.Arrivals()[0].Msg)
 		}
-		conn, codec := dial(t, c, "broker-a"), message.NewCodec()
+		conn, codec := rig.Dial(t, c, "broker-a"), message.NewCodec()
 		got, err := conn.PullMessage(ctx, &protocol.PullMessageRequest{Group: "g", Topic: "T", MaxMessages: 1, HasExpression: true, Expression: "*"})
 		require.NoError(t, err)
 		viewed, err := conn.ViewMessage(ctx, &protocol.ViewMessageRequest{Position: message.View(got.Records[0]).Position()})
@@ -122,7 +123,7 @@ func TestOriginIsAddedOnEveryReadAndNotStored(t *testing.T) {
 		for _, record := range [][]byte{got.Records[0], viewed.Record} {
 			m, err := codec.DecodeExt(record, "broker-a", "T")
 			require.NoError(t, err)
-			assert.Equal(t, pulled.arrivals()[0].msg, m, "a consumer adds what the broker would")
+			assert.Equal(t, pulled.Arrivals()[0].Msg, m, "a consumer adds what the broker would")
 			seen = append(seen, m)
 		}
 		require.Len(t, seen, 6)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // knows reports which of the topics a name server has a route for.
@@ -41,8 +42,8 @@ func TestNameServerThatMissedAChangeGetsAFullRegistration(t *testing.T) {
 			return func() { require.NoError(t, c.RestartNameServer(t.Context(), 1)) }
 		},
 		"silence": func(t *testing.T, c *pocketmq.Cluster) func() {
-			links(t, c).Drop("broker-a/0", "ns-1")
-			return func() { links(t, c).HealAll() }
+			rig.Links(t, c).Drop("broker-a/0", "ns-1")
+			return func() { rig.Links(t, c).HealAll() }
 		},
 		"the response was lost": func(_ *testing.T, c *pocketmq.Cluster) func() {
 			return c.Inject(pocketmq.Fault{Code: protocol.CodeRegisterBroker, Node: "ns-1", DropReply: true}).Remove
@@ -52,8 +53,8 @@ func TestNameServerThatMissedAChangeGetsAFullRegistration(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 1, "U": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 1, "U": 1}})
 				time.Sleep(10 * time.Second) // no periodic registration comes to help
 				end := miss(t, c)
 				create(t, c, "during")
@@ -68,9 +69,9 @@ func TestNameServerThatMissedAChangeGetsAFullRegistration(t *testing.T) {
 }
 
 func TestARegistrationAfterAChangeCarriesTheChange(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		start := time.Now()
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
 		conn := dialNameServer(t, c, 0)
 		// What the name server alone has lost comes with the next full registration,
 		// and not with one after a change.
@@ -80,7 +81,7 @@ func TestARegistrationAfterAChangeCarriesTheChange(t *testing.T) {
 		assert.Equal(t, []string{"U", "new"}, knows(t, c, 0, "T", "U", "new"))
 		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "new"))
 		assert.Equal(t, []string{"U"}, knows(t, c, 0, "T", "U", "new"))
-		sleepUntil(start.Add(30 * time.Second))
+		rig.SleepUntil(start.Add(30 * time.Second))
 		assert.Equal(t, []string{"T", "U"}, knows(t, c, 0, "T", "U", "new"), "the periodic registration")
 		// A topic that has not changed is registered as well: with everything else.
 		_, err = conn.DeleteTopic(t.Context(), &protocol.DeleteTopicRouteRequest{Topic: "T"})
@@ -92,10 +93,10 @@ func TestARegistrationAfterAChangeCarriesTheChange(t *testing.T) {
 
 // On a busy machine, as one that runs many tests, a response may take a second.
 func TestABrokerStartsThoughItsNameServerIsSlow(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		net := pocketmq.InMemory()
 		net.Delay("broker-a/0", "ns-0", 700*time.Millisecond)
-		c := run(t, pocketmq.ClusterConfig{Transport: net, Topics: map[string]int{"T": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: net, Topics: map[string]int{"T": 1}})
 		assert.Equal(t, []string{"T"}, knows(t, c, 0, "T"))
 		require.NoError(t, c.Kill("broker-a", 0))
 		time.Sleep(time.Second)

@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // Requests here come from a session that no client of ours has checked.
@@ -20,9 +21,9 @@ import (
 // A message that requests an unsupported feature is refused on every path. Stored as an ordinary
 // one, it would be delivered at once.
 func TestUnsupportedDelaysAndPreparesAreRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		send := func(q protocol.SendMessageRequest) error {
 			q.ProducerGroup, q.Topic, q.BornTime = "p", "T", time.Now()
 			_, err := conn.SendMessage(t.Context(), &q)
@@ -58,23 +59,23 @@ func TestUnsupportedDelaysAndPreparesAreRefused(t *testing.T) {
 		} {
 			refused("batch, "+name, send(protocol.SendMessageRequest{Body: batch, Batch: true, SysFlag: flag}))
 		}
-		assert.Empty(t, queueContent(t, c, queue("T", "broker-a", 0)), "nothing was stored")
+		assert.Empty(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), "nothing was stored")
 
 		require.NoError(t, send(protocol.SendMessageRequest{Body: []byte("x"), Properties: plain}))
 		require.NoError(t, send(protocol.SendMessageRequest{Body: batch, Batch: true}))
-		assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), 2)
+		assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), 2)
 	})
 }
 
 func TestOffsetsOfAnUnknownGroupAreRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for range 3 {
-			_, err := p.Send(t.Context(), text("T", "x"))
+			_, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 		}
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		commit := func(group string, offset int64) error {
 			_, err := conn.UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: group, Topic: "T", Offset: offset})
 			return err
@@ -107,10 +108,10 @@ func TestOffsetsOfAnUnknownGroupAreRefused(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, int64(2), at)
 
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Broker("broker-a", 0).Close())
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		conn = dial(t, c, "broker-a")
+		conn = rig.Dial(t, c, "broker-a")
 		require.NoError(t, commit("member", 3), "its offsets outlive the broker")
 		assert.ErrorIs(t, commit("stranger", 1), pocketmq.ErrNotFound)
 	})
@@ -118,14 +119,14 @@ func TestOffsetsOfAnUnknownGroupAreRefused(t *testing.T) {
 
 // A pull's commit may be older than a separate commit, because the two are served concurrently.
 func TestCommitInAPullNeverLowersTheOffset(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for range 5 {
-			_, err := p.Send(t.Context(), text("T", "x"))
+			_, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 		}
-		conn, q := dial(t, c, "broker-a"), queue("T", "broker-a", 0)
+		conn, q := rig.Dial(t, c, "broker-a"), rig.Queue("T", "broker-a", 0)
 		pull := func(commit int64) {
 			t.Helper()
 			_, err := conn.PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "g", Topic: "T", MaxMessages: 1, Commit: true, CommitOffset: commit, HasExpression: true, Expression: "*"})
@@ -149,26 +150,26 @@ func TestCommitInAPullNeverLowersTheOffset(t *testing.T) {
 }
 
 func TestALockForAHugeClientIDIsRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		_, err := dial(t, c, "broker-a").LockQueues(t.Context(), &protocol.LockQueuesRequest{
-			Group: "g", ClientID: strings.Repeat("c", 100_000), Queues: []pocketmq.MessageQueue{queue("T", "broker-a", 0)},
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		_, err := rig.Dial(t, c, "broker-a").LockQueues(t.Context(), &protocol.LockQueuesRequest{
+			Group: "g", ClientID: strings.Repeat("c", 100_000), Queues: []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0)},
 		})
 		assert.ErrorContains(t, err, "the client id has 100000 bytes")
 	})
 }
 
 func TestMessagesThatWaitToBeConsumedDirectlyAreBounded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		release := make(chan struct{})
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			<-release
 			return nil
 		}})
-		sent, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "x"))
+		sent, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		ask := func() error {
 			_, err := conn.ConsumeMessageDirectly(t.Context(), &protocol.ConsumeMessageDirectlyRequest{Group: "g", ClientID: co.ClientID(), MsgID: sent.OffsetMsgID})
 			return err

@@ -15,16 +15,17 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // sendOne stores a message in queue 0 of topic T and returns the stored form.
 func sendOne(t testing.TB, c *pocketmq.Cluster, m *pocketmq.Message) *pocketmq.MessageExt {
 	t.Helper()
 	m.Topic = "T"
-	_, err := producer(t, c, pocketmq.ProducerConfig{}).SendTo(t.Context(), queue("T", "broker-a", 0), m)
+	_, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).SendTo(t.Context(), rig.Queue("T", "broker-a", 0), m)
 	require.NoError(t, err)
 	synctest.Wait() // for the fsync, after NoWait
-	all := rawQueue(t, c, queue("T", "broker-a", 0))
+	all := rawQueue(t, c, rig.Queue("T", "broker-a", 0))
 	return all[len(all)-1]
 }
 
@@ -40,23 +41,23 @@ func back(t testing.TB, conn protocol.BrokerConn, m *pocketmq.MessageExt, change
 }
 
 var (
-	retryQueue = queue("%RETRY%g", "broker-a", 0)
-	deadQueue  = queue("%DLQ%g", "broker-a", 0)
+	retryQueue = rig.Queue("%RETRY%g", "broker-a", 0)
+	deadQueue  = rig.Queue("%DLQ%g", "broker-a", 0)
 )
 
 func TestASentBackMessageGoesUpTheLevelsAndThenToTheDeadLetters(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		born := time.Now()
 		first := sendOne(t, c, &pocketmq.Message{Body: []byte("x"), Tag: "a", Keys: []string{"k1", "k2"}, Flag: 7, NoWait: true, Properties: map[string]string{"mine": "yes"}})
 		levels := pocketmq.DefaultTimings().DelayLevels
 		m := first
 		for n := 1; n <= 16; n++ {
-			require.NoError(t, back(t, dial(t, c, "broker-a"), m, nil))
+			require.NoError(t, back(t, rig.Dial(t, c, "broker-a"), m, nil))
 			wait := levels[min(2+n, len(levels))-1]
-			sleepUntil(time.Now().Add(wait - time.Millisecond))
+			rig.SleepUntil(time.Now().Add(wait - time.Millisecond))
 			require.Len(t, rawQueue(t, c, retryQueue), n-1)
-			sleepUntil(time.Now().Add(time.Millisecond))
+			rig.SleepUntil(time.Now().Add(time.Millisecond))
 			all := rawQueue(t, c, retryQueue)
 			require.Len(t, all, n)
 			m = all[n-1]
@@ -68,7 +69,7 @@ func TestASentBackMessageGoesUpTheLevelsAndThenToTheDeadLetters(t *testing.T) {
 			assert.Equal(t, "T", m.Property(message.PropRetryTopic))
 			assert.Empty(t, m.Property(message.PropWait), "what the producer did not wait for, the consumer does")
 		}
-		require.NoError(t, back(t, dial(t, c, "broker-a"), m, nil))
+		require.NoError(t, back(t, rig.Dial(t, c, "broker-a"), m, nil))
 		dead := rawQueue(t, c, deadQueue)
 		require.Len(t, dead, 1)
 		assert.Equal(t, 17, dead[0].ReconsumeTimes)
@@ -83,24 +84,24 @@ func TestASentBackMessageGoesUpTheLevelsAndThenToTheDeadLetters(t *testing.T) {
 }
 
 func TestDeadLettersShowAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		first := sendOne(t, c, &pocketmq.Message{Body: []byte("x"), Keys: []string{"key"}})
 		once := int32(1)
 		long := func(q *protocol.ConsumerSendMsgBackRequest) { q.DelayLevel, q.MaxReconsumeTimes = 18, &once }
-		require.NoError(t, back(t, dial(t, c, "broker-a"), first, long))
-		sleepUntil(time.Now().Add(2 * time.Hour))
+		require.NoError(t, back(t, rig.Dial(t, c, "broker-a"), first, long))
+		rig.SleepUntil(time.Now().Add(2 * time.Hour))
 		retried := rawQueue(t, c, retryQueue)
 		require.Len(t, retried, 1)
-		require.NoError(t, back(t, dial(t, c, "broker-a"), retried[0], long))
+		require.NoError(t, back(t, rig.Dial(t, c, "broker-a"), retried[0], long))
 		dead := rawQueue(t, c, deadQueue)
 		require.Len(t, dead, 1)
 		assert.Equal(t, []any{"x", []string{"key"}, first.MsgID, first.OffsetMsgID, "T", "", ""},
 			[]any{string(dead[0].Body), dead[0].Keys, dead[0].MsgID, dead[0].Property(message.PropOriginMessageID), dead[0].Property(message.PropRetryTopic),
 				dead[0].Property(message.PropDelay), dead[0].Property(message.PropRealTopic)})
-		sleepUntil(time.Now().Add(3 * time.Hour))
+		rig.SleepUntil(time.Now().Add(3 * time.Hour))
 		assert.Len(t, rawQueue(t, c, deadQueue), 1)
-		assert.Len(t, rawQueue(t, c, queue("SCHEDULE_TOPIC_XXXX", "broker-a", 17)), 1, "only the retry has waited")
+		assert.Len(t, rawQueue(t, c, rig.Queue("SCHEDULE_TOPIC_XXXX", "broker-a", 17)), 1, "only the retry has waited")
 	})
 }
 
@@ -124,13 +125,13 @@ func TestDestinationOfASentBackMessage(t *testing.T) {
 		{name: "a group without retry queues drops it", config: func(c *protocol.GroupConfig) { c.RetryQueues = 0 }, wait: -1},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				dir := t.TempDir()
 				if row.config != nil {
 					configureGroup(t, dir, "g", row.config)
 				}
-				c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
-				conn := dial(t, c, "broker-a")
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+				conn := rig.Dial(t, c, "broker-a")
 				m := sendOne(t, c, &pocketmq.Message{Body: []byte("x")})
 				require.NoError(t, back(t, conn, m, row.change))
 				written := c.Broker("broker-a", 0).Status().WrittenPosition
@@ -141,9 +142,9 @@ func TestDestinationOfASentBackMessage(t *testing.T) {
 					assert.Equal(t, int64(2), written)
 					assert.Len(t, rawQueue(t, c, deadQueue), 1)
 				default:
-					sleepUntil(time.Now().Add(row.wait - time.Millisecond))
+					rig.SleepUntil(time.Now().Add(row.wait - time.Millisecond))
 					assert.Empty(t, rawQueue(t, c, retryQueue))
-					sleepUntil(time.Now().Add(time.Millisecond))
+					rig.SleepUntil(time.Now().Add(time.Millisecond))
 					assert.Len(t, rawQueue(t, c, retryQueue), 1)
 				}
 			})
@@ -152,9 +153,9 @@ func TestDestinationOfASentBackMessage(t *testing.T) {
 }
 
 func TestSendBackChecksTheMessageIdentity(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
-		conn := dial(t, c, "broker-a")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		_, err := conn.SendMessage(t.Context(), &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "U", BornTime: time.Now(), Body: []byte("y")})
 		require.NoError(t, err)
 		other := sendOne(t, c, &pocketmq.Message{Body: []byte("z")})
@@ -198,7 +199,7 @@ func TestSendBackChecksTheMessageIdentity(t *testing.T) {
 		}
 
 		// A retried one is still of its first topic.
-		sleepUntil(time.Now().Add(10 * time.Second))
+		rig.SleepUntil(time.Now().Add(10 * time.Second))
 		again := rawQueue(t, c, retryQueue)[0]
 		assert.NoError(t, back(t, conn, again, nil), "by RETRY_TOPIC")
 		assert.NoError(t, back(t, conn, again, func(q *protocol.ConsumerSendMsgBackRequest) { q.Topic = "%RETRY%g" }))
@@ -206,44 +207,44 @@ func TestSendBackChecksTheMessageIdentity(t *testing.T) {
 }
 
 func TestBrokerReportsASendBackThatItCannotStore(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var disk full
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1},
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1},
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{FreeBytes: disk.free}}}})
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		m := sendOne(t, c, &pocketmq.Message{Body: []byte("x")})
 		disk.yes.Store(true)
-		sleepUntil(time.Now().Add(time.Minute))
+		rig.SleepUntil(time.Now().Add(time.Minute))
 		err := back(t, conn, m, nil)
 		require.ErrorIs(t, err, &pocketmq.Error{Code: protocol.SystemError})
 		assert.ErrorContains(t, err, "SERVICE_NOT_AVAILABLE")
 		disk.yes.Store(false)
-		sleepUntil(time.Now().Add(time.Minute))
+		rig.SleepUntil(time.Now().Add(time.Minute))
 		require.NoError(t, back(t, conn, m, nil))
-		sleepUntil(time.Now().Add(10 * time.Second))
+		rig.SleepUntil(time.Now().Add(10 * time.Second))
 		assert.Len(t, rawQueue(t, c, retryQueue), 1)
 	})
 }
 
 func TestSendBackIsAcknowledgedAsDurablyAsASend(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
 		m := sendOne(t, c, &pocketmq.Message{Body: []byte("x"), NoWait: true})
-		require.NoError(t, back(t, dial(t, c, "broker-a"), m, nil))
+		require.NoError(t, back(t, rig.Dial(t, c, "broker-a"), m, nil))
 		st := c.Broker("broker-a", 0).Status()
 		assert.Equal(t, st.WrittenPosition, st.SyncedPosition)
 		require.NoError(t, c.PowerOff("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		sleepUntil(time.Now().Add(10 * time.Second))
+		rig.SleepUntil(time.Now().Add(10 * time.Second))
 		assert.Len(t, rawQueue(t, c, retryQueue), 1)
 	})
 }
 
 func TestAnOrdinarySendToARetryTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		configureGroup(t, dir, "g", func(c *protocol.GroupConfig) { c.RetryMaxTimes = 3 })
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
 		const groups = -1 // the maximum is the group's
 		send := func(group, body string, reconsume, limit int32, level int) error {
 			most := &limit
@@ -251,7 +252,7 @@ func TestAnOrdinarySendToARetryTopic(t *testing.T) {
 				most = nil
 			}
 			props := message.EncodeProperties(map[string]string{message.PropDelay: fmt.Sprint(level), message.PropRetryTopic: "T", message.PropUniqKey: "id-" + body})
-			_, err := dial(t, c, "broker-a").SendMessage(t.Context(), &protocol.SendMessageRequest{
+			_, err := rig.Dial(t, c, "broker-a").SendMessage(t.Context(), &protocol.SendMessageRequest{
 				ProducerGroup: "CLIENT_INNER_PRODUCER", Topic: "%RETRY%" + group, DefaultTopic: "TBW102", DefaultTopicQueues: 4, QueueID: -1, BornTime: time.Now(),
 				Properties: props, ReconsumeTimes: reconsume, MaxReconsumeTimes: most, Body: []byte(body),
 			})
@@ -262,9 +263,9 @@ func TestAnOrdinarySendToARetryTopic(t *testing.T) {
 		require.NoError(t, send("g", "the client's maximum", 5, 5, 6))
 		require.NoError(t, send("g", "above the client's maximum", 6, 5, 6))
 		require.NoError(t, send("g", "given up", 1, 0, 6))
-		assert.Equal(t, []string{"too often", "above the client's maximum", "given up"}, bodiesOf(queueContent(t, c, deadQueue)), "at once")
-		assert.Empty(t, queueContent(t, c, retryQueue))
-		sleepUntil(time.Now().Add(2 * time.Minute))
+		assert.Equal(t, []string{"too often", "above the client's maximum", "given up"}, rig.BodiesOf(rig.QueueContent(t, c, deadQueue)), "at once")
+		assert.Empty(t, rig.QueueContent(t, c, retryQueue))
+		rig.SleepUntil(time.Now().Add(2 * time.Minute))
 		got := rawQueue(t, c, retryQueue)
 		require.Len(t, got, 2)
 		assert.Equal(t, []any{"T", 3, "id-again"}, []any{got[0].Topic, got[0].ReconsumeTimes, got[0].MsgID})
@@ -274,17 +275,17 @@ func TestAnOrdinarySendToARetryTopic(t *testing.T) {
 		assert.Equal(t, 1, route.Queues[0].WriteQueues, "as the group has it, not as the client wants it")
 
 		// Members of an orderly group try again on their own.
-		locked, err := dial(t, c, "broker-a").LockQueues(t.Context(), &protocol.LockQueuesRequest{Group: "g", ClientID: "c", Queues: []message.Queue{queue("T", "broker-a", 0)}})
+		locked, err := rig.Dial(t, c, "broker-a").LockQueues(t.Context(), &protocol.LockQueuesRequest{Group: "g", ClientID: "c", Queues: []message.Queue{rig.Queue("T", "broker-a", 0)}})
 		require.NoError(t, err)
 		require.Len(t, locked.Locked, 1)
 		require.NoError(t, send("g", "orderly", 1, groups, 6))
-		assert.Contains(t, bodiesOf(queueContent(t, c, deadQueue)), "orderly")
-		sleepUntil(time.Now().Add(61 * time.Second))
+		assert.Contains(t, rig.BodiesOf(rig.QueueContent(t, c, deadQueue)), "orderly")
+		rig.SleepUntil(time.Now().Add(61 * time.Second))
 		require.NoError(t, send("g", "no longer", 1, groups, 0))
-		assert.Contains(t, bodiesOf(queueContent(t, c, retryQueue)), "no longer")
+		assert.Contains(t, rig.BodiesOf(rig.QueueContent(t, c, retryQueue)), "no longer")
 
 		assert.ErrorIs(t, send(strings.Repeat("g", 249), "x", 0, groups, 0), &pocketmq.Error{Code: protocol.SubscriptionGroupNotExist})
-		_, err = dial(t, c, "broker-a").SendMessage(t.Context(), &protocol.SendMessageRequest{
+		_, err = rig.Dial(t, c, "broker-a").SendMessage(t.Context(), &protocol.SendMessageRequest{
 			ProducerGroup: "p", Topic: "%RETRY%g", BornTime: time.Now(), Body: message.AppendBatch(nil, 0, []byte("x"), ""), Batch: true,
 		})
 		assert.ErrorIs(t, err, &pocketmq.Error{Code: protocol.MessageIllegal})
@@ -292,11 +293,11 @@ func TestAnOrdinarySendToARetryTopic(t *testing.T) {
 }
 
 func TestASendToARetryTopicOfAGroupWithoutRetryQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		configureGroup(t, dir, "g", func(c *protocol.GroupConfig) { c.RetryQueues = 0 })
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		five, zero := int32(5), int32(0)
 		for _, limit := range []*int32{nil, &five, &zero} {
 			resp, err := conn.SendMessage(t.Context(), &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "%RETRY%g", QueueID: -1, BornTime: time.Now(), ReconsumeTimes: 1, MaxReconsumeTimes: limit, Body: []byte("failed")})
@@ -306,14 +307,14 @@ func TestASendToARetryTopicOfAGroupWithoutRetryQueues(t *testing.T) {
 		assert.Zero(t, c.Broker("broker-a", 0).Status().WrittenPosition, "dropped, as a send-back is")
 		_, err := conn.SendMessage(t.Context(), &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "%RETRY%g", QueueID: -1, BornTime: time.Now(), Body: []byte("new")})
 		require.NoError(t, err)
-		assert.Equal(t, []string{"new"}, bodiesOf(queueContent(t, c, retryQueue)), "it has not failed yet")
+		assert.Equal(t, []string{"new"}, rig.BodiesOf(rig.QueueContent(t, c, retryQueue)), "it has not failed yet")
 	})
 }
 
 func TestTheLargestPropertiesTextCanBeRetriedAndDeadLettered(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		m := &pocketmq.Message{Body: []byte("x"), Topic: "T", Properties: map[string]string{"k": strings.Repeat("v", 32000)}}
 		for m.Validate() == nil {
 			m.Properties["k"] += "v"
@@ -322,7 +323,7 @@ func TestTheLargestPropertiesTextCanBeRetriedAndDeadLettered(t *testing.T) {
 		got := sendOne(t, c, m)
 		for range 3 {
 			require.NoError(t, back(t, conn, got, func(q *protocol.ConsumerSendMsgBackRequest) { q.DelayLevel = 1 }))
-			sleepUntil(time.Now().Add(time.Second))
+			rig.SleepUntil(time.Now().Add(time.Second))
 			all := rawQueue(t, c, retryQueue)
 			got = all[len(all)-1]
 			require.Equal(t, m.Properties, got.Properties)
@@ -337,11 +338,11 @@ func TestTheLargestPropertiesTextCanBeRetriedAndDeadLettered(t *testing.T) {
 
 // A text without its last end mark is not extended by what the broker adds.
 func TestABatchKeepsItsPropertiesApart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("wanted")}, Handler: in.handler("1")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("wanted")}, Handler: in.Handler("1")})
 		send := func(batch bool, body []byte, props string) {
 			_, err := conn.SendMessage(t.Context(), &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "T", BornTime: time.Now(), Body: body, Properties: props, Batch: batch})
 			require.NoError(t, err)
@@ -356,25 +357,25 @@ func TestABatchKeepsItsPropertiesApart(t *testing.T) {
 			send(false, []byte("single"), props)
 			send(false, []byte("delayed"), "DELAY\x011\x02"+props)
 		}
-		sleepUntil(time.Now().Add(time.Second))
-		arrivals := in.arrivals()
+		rig.SleepUntil(time.Now().Add(time.Second))
+		arrivals := in.Arrivals()
 		require.Len(t, arrivals, 2*5)
 		for _, a := range arrivals {
-			assert.Equal(t, []any{"wanted", []string{"k1", "k2"}, map[string]string{"mine": "yes"}}, []any{a.msg.Tag, a.msg.Keys, a.msg.Properties}, "%s", a.msg.Body)
-			assert.Equal(t, "wanted", a.msg.Property(message.PropTags))
+			assert.Equal(t, []any{"wanted", []string{"k1", "k2"}, map[string]string{"mine": "yes"}}, []any{a.Msg.Tag, a.Msg.Keys, a.Msg.Properties}, "%s", a.Msg.Body)
+			assert.Equal(t, "wanted", a.Msg.Property(message.PropTags))
 		}
 	})
 }
 
 // Long polls of the retry topic are woken, and messages sent back together are redelivered together.
 func TestMessagesSentBackTogetherAreRedeliveredTogether(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
-		heartbeat(t, conn, "g", protocol.Clustering)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
+		rig.Heartbeat(t, conn, "g", protocol.Clustering)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 1000, 0)
-		for _, m := range rawQueue(t, c, queue("T", "broker-a", 0)) {
+		for _, m := range rawQueue(t, c, rig.Queue("T", "broker-a", 0)) {
 			require.NoError(t, back(t, conn, m, nil))
 		}
 		answered := make(chan time.Time, 1)
@@ -389,9 +390,9 @@ func TestMessagesSentBackTogetherAreRedeliveredTogether(t *testing.T) {
 		due := time.Now().Add(10 * time.Second)
 		assert.Equal(t, due, <-answered)
 		synctest.Wait()
-		got := bodiesOf(queueContent(t, c, retryQueue))
+		got := rig.BodiesOf(rig.QueueContent(t, c, retryQueue))
 		slices.Sort(got)
-		want := numbered(0, 1000)
+		want := rig.NumberedBodies(0, 1000)
 		slices.Sort(want)
 		assert.Equal(t, want, got)
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // A correct application passes with every seed, whichever way it sends and consumes.
@@ -33,11 +34,11 @@ func TestChaosHistories(t *testing.T) {
 		if random.IntN(2) == 0 {
 			cfg.Transport = remoting.NewTransport("127.0.0.1", pipenet.New())
 		}
-		c := run(t, cfg)
+		c := rig.Run(t, cfg)
 		mqtest.Chaos(t, c, fmt.Sprint(r.Seed)+[]string{"", "", ":duplicate,restart,rebalance"}[random.IntN(3)])
 		h := &chaosHistory{t: t, c: c, got: make(map[string][]string), restarts: r.Seed%2 == 0}
 		h.duplicatesFirst = r.Seed%5 != 0 || c.Chaos().Setting != fmt.Sprint(r.Seed)
-		h.p = producer(t, c, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		h.p = rig.Producer(t, c, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			return pocketmq.TransactionUnknown, nil
 		}})
 		members, work, late := 1+random.IntN(2), time.Duration(random.IntN(3))*40*time.Millisecond, random.IntN(4) == 0
@@ -96,7 +97,7 @@ func (h *chaosHistory) consumers() []pocketmq.ConsumerConfig {
 
 func (h *chaosHistory) startConsumers(members int, work time.Duration) {
 	for _, cfg := range h.consumers() {
-		cfg.Subscriptions, cfg.From = all("orders"), pocketmq.FromFirstOffset
+		cfg.Subscriptions, cfg.From = rig.All("orders"), pocketmq.FromFirstOffset
 		cfg.Handler = pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
 			time.Sleep(work)
 			h.mu.Lock()
@@ -104,13 +105,13 @@ func (h *chaosHistory) startConsumers(members int, work time.Duration) {
 			h.got[cfg.Group] = append(h.got[cfg.Group], string(m.Body))
 			h.mu.Unlock()
 			if cfg.Group == "orderly" && !repeated {
-				_, err := h.p.Send(context.WithoutCancel(ctx), text("bills", "%s", m.Body))
+				_, err := h.p.Send(context.WithoutCancel(ctx), rig.Text("bills", "%s", m.Body))
 				assert.NoError(h.t, err)
 			}
 			return nil
 		})
 		for range members {
-			consumer(h.t, h.c, cfg)
+			rig.Consumer(h.t, h.c, cfg)
 		}
 	}
 }
@@ -118,7 +119,7 @@ func (h *chaosHistory) startConsumers(members int, work time.Duration) {
 func (h *chaosHistory) send(way int) {
 	next := func() *pocketmq.Message {
 		h.sent = append(h.sent, strconv.Itoa(len(h.sent)))
-		return text("orders", "%d", len(h.sent)-1)
+		return rig.Text("orders", "%d", len(h.sent)-1)
 	}
 	ctx, m := h.t.Context(), next()
 	if way < 3 {

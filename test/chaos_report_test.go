@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // reachedKinds returns the kinds that the report lists first, as having reached the application.
@@ -49,17 +50,17 @@ func TestChaosReportBeginsWithTheFaultsThatReachedTheApplication(t *testing.T) {
 		{"a slow queue that was passed", "1:slow-queue", 0, 4, slowHandler, []string{"slow-queue"}},
 		{"the only queue was slow", "1:slow-queue", 0, 1, slowHandler, nil},
 		{"a rebalance with a redelivery", "1:rebalance", 0, 4, slowHandler, []string{"rebalance"}},
-		{"a rebalance after the commit", "1:rebalance", 0, 4, new(inbox).handler(""), nil},
+		{"a rebalance after the commit", "1:rebalance", 0, 4, new(rig.Inbox).Handler(""), nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c := runChaos(t, tc.setting, pocketmq.ClusterConfig{Topics: map[string]int{"orders": tc.queues}})
 				if tc.handler != nil {
-					consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Handler: tc.handler})
+					rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Handler: tc.handler})
 				}
-				p := producer(t, c, pocketmq.ProducerConfig{Retries: tc.retries})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: tc.retries})
 				for n := range 3 {
-					_, err := p.Send(t.Context(), text("orders", "%d", n))
+					_, err := p.Send(t.Context(), rig.Text("orders", "%d", n))
 					require.True(t, err == nil || tc.retries < 0, err)
 				}
 				time.Sleep(5 * time.Second)
@@ -76,15 +77,15 @@ func TestChaosReportBeginsWithTheFaultsThatReachedTheApplication(t *testing.T) {
 }
 
 func TestChaosReportNamesASettingWithoutFailedSends(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for setting, want := range map[string]string{
 			"7": "7:-busy,-lost-response,-disconnect,-restart", "7:duplicate,busy": "7:duplicate", "7:busy": "off",
 		} {
 			c := runChaos(t, setting, pocketmq.ClusterConfig{})
-			p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
 			failures := func() (n int) {
 				for i := range 3 {
-					if _, err := p.Send(t.Context(), text("orders", "%d", i)); err != nil {
+					if _, err := p.Send(t.Context(), rig.Text("orders", "%d", i)); err != nil {
 						n++
 					}
 				}
@@ -99,12 +100,12 @@ func TestChaosReportNamesASettingWithoutFailedSends(t *testing.T) {
 }
 
 func TestChaosReportCountsASendThatTheApplicationBuiltAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := runChaos(t, "5", pocketmq.ClusterConfig{})
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
-		_, err := p.Send(t.Context(), text("orders", "x"))
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+		_, err := p.Send(t.Context(), rig.Text("orders", "x"))
 		require.Error(t, err)
-		_, err = p.Send(t.Context(), text("orders", "x"))
+		_, err = p.Send(t.Context(), rig.Text("orders", "x"))
 		require.NoError(t, err)
 		assert.Equal(t, []string{"busy"}, reachedKinds(c))
 		assert.NotContains(t, c.Chaos().Report, "not repeated")
@@ -112,23 +113,23 @@ func TestChaosReportCountsASendThatTheApplicationBuiltAgain(t *testing.T) {
 }
 
 func TestChaosRepeatsNoneOfTheFirstMessagesWithOneSeedInFive(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var once []int
 		for seed := range 16 {
 			c := runChaos(t, strconv.Itoa(seed), pocketmq.ClusterConfig{})
-			got := new(inbox)
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+			got := new(rig.Inbox)
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 				time.Sleep(50 * time.Millisecond)
-				return got.handler("")(ctx, msgs)
+				return got.Handler("")(ctx, msgs)
 			}})
 			publishNumbers(t, c, 3)
 			mqtest.WaitConsumed(t, c, "billing")
-			if len(got.bodies()) == 3 {
+			if len(got.Bodies()) == 3 {
 				once = append(once, seed)
 			}
 			publishNumbers(t, c, 7)
 			mqtest.WaitConsumed(t, c, "billing")
-			assert.Greater(t, len(got.bodies()), 10, "later messages get a duplicate with every seed")
+			assert.Greater(t, len(got.Bodies()), 10, "later messages get a duplicate with every seed")
 		}
 		assert.Equal(t, []int{0, 5, 10, 15}, once)
 
@@ -139,15 +140,15 @@ func TestChaosRepeatsNoneOfTheFirstMessagesWithOneSeedInFive(t *testing.T) {
 }
 
 func TestChaosFailsNoRequest(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := runChaos(t, "1", pocketmq.ClusterConfig{})
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
 			_, _ = p.Reply(ctx, m, &pocketmq.Message{Body: m.Body}) // nothing waits for the reply to a duplicate
 			return nil
 		})})
-		for _, body := range numbers(10) {
-			reply, err := p.Request(t.Context(), text("orders", "%s", body))
+		for _, body := range rig.Numbers(10) {
+			reply, err := p.Request(t.Context(), rig.Text("orders", "%s", body))
 			require.NoError(t, err)
 			assert.Equal(t, body, string(reply.Body))
 		}
@@ -155,14 +156,14 @@ func TestChaosFailsNoRequest(t *testing.T) {
 }
 
 func TestChaosWithholdsTheResponseOnlyIfLostResponseIsNamed(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := runChaos(t, "off", pocketmq.ClusterConfig{Transport: over})
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
 		for setting, want := range map[string]time.Duration{"1:lost-response": 3 * time.Second, "1:-duplicate,-busy,-disconnect": 0} {
 			mqtest.Chaos(t, c, setting)
 			began, failed := time.Now(), 0
-			for _, body := range numbers(3) {
-				if _, err := p.Send(t.Context(), text("orders", "%s", body)); err != nil {
+			for _, body := range rig.Numbers(3) {
+				if _, err := p.Send(t.Context(), rig.Text("orders", "%s", body)); err != nil {
 					failed++
 				}
 			}

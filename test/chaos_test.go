@@ -20,13 +20,14 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func runChaos(t *testing.T, setting string, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	if cfg.Topics == nil {
 		cfg.Topics = map[string]int{"orders": 4}
 	}
-	c := run(t, cfg)
+	c := rig.Run(t, cfg)
 	mqtest.Chaos(t, c, setting)
 	return c
 }
@@ -40,23 +41,23 @@ func chaosKinds(c *pocketmq.Cluster) (list []string) {
 	return list
 }
 
-func billing(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig) *inbox {
-	got := new(inbox)
-	cfg.Group, cfg.Subscriptions, cfg.Handler = "billing", all("orders"), got.handler("")
-	consumer(t, c, cfg)
+func billing(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig) *rig.Inbox {
+	got := new(rig.Inbox)
+	cfg.Group, cfg.Subscriptions, cfg.Handler = "billing", rig.All("orders"), got.Handler("")
+	rig.Consumer(t, c, cfg)
 	return got
 }
 
 func publishNumbers(t *testing.T, c *pocketmq.Cluster, n int) {
 	var msgs []*pocketmq.Message
-	for _, body := range numbers(n) {
-		msgs = append(msgs, text("orders", "%s", body))
+	for _, body := range rig.Numbers(n) {
+		msgs = append(msgs, rig.Text("orders", "%s", body))
 	}
 	mqtest.Publish(t, c, msgs...)
 }
 
 func TestChaosRepeatsItsFaultsAndAddsUnderTwoSeconds(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := runChaos(t, "off", pocketmq.ClusterConfig{Transport: over})
 		distinct := make(map[string]bool)
 		for seed := range 10 {
@@ -64,7 +65,7 @@ func TestChaosRepeatsItsFaultsAndAddsUnderTwoSeconds(t *testing.T) {
 			var runs [2][]string
 			for i := range runs {
 				require.NoError(t, c.Reset(t.Context()))
-				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Handler: new(inbox).handler("")})
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Handler: new(rig.Inbox).Handler("")})
 				began := time.Now()
 				publishNumbers(t, c, 3)
 				mqtest.WaitConsumed(t, c, "billing")
@@ -83,7 +84,7 @@ func TestChaosRepeatsItsFaultsAndAddsUnderTwoSeconds(t *testing.T) {
 func TestChaosDeliversTheDuplicateAfterTheOriginalToAnotherMember(t *testing.T) {
 	for _, cfg := range []pocketmq.ConsumerConfig{{}, {Pop: true}} {
 		t.Run(fmt.Sprint("pop=", cfg.Pop), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c := runChaos(t, "1:duplicate,rebalance", pocketmq.ClusterConfig{})
 				var mu sync.Mutex
 				var steps []string
@@ -93,14 +94,14 @@ func TestChaosDeliversTheDuplicateAfterTheOriginalToAnotherMember(t *testing.T) 
 					steps = append(steps, step)
 				}
 				for _, member := range []string{"a", "b"} {
-					cfg.Group, cfg.Subscriptions = "billing", all("orders")
+					cfg.Group, cfg.Subscriptions = "billing", rig.All("orders")
 					cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error {
 						note(member)
 						time.Sleep(100 * time.Millisecond)
 						note(".")
 						return nil
 					}
-					consumer(t, c, cfg)
+					rig.Consumer(t, c, cfg)
 				}
 				time.Sleep(time.Second)
 				publishNumbers(t, c, 1)
@@ -125,13 +126,13 @@ func TestChaosFailsOneSendOfThree(t *testing.T) {
 		"disconnect": {pocketmq.ErrUnknownOutcome, 2}, "restart": {pocketmq.ErrUnknownOutcome, 2},
 	} {
 		t.Run(kind, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				var events eventLog
-				c := runChaos(t, "1:"+kind, pocketmq.ClusterConfig{Transport: over, OnEvent: events.add})
-				before, p := c.Broker("broker-a", 0), producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				var events rig.EventLog
+				c := runChaos(t, "1:"+kind, pocketmq.ClusterConfig{Transport: over, OnEvent: events.Add})
+				before, p := c.Broker("broker-a", 0), rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
 				var failed []string
 				for n := 1; n <= 3; n++ {
-					if _, err := p.Send(t.Context(), text("orders", "x")); err != nil {
+					if _, err := p.Send(t.Context(), rig.Text("orders", "x")); err != nil {
 						assert.ErrorIs(t, err, want.err)
 						failed = append(failed, fmt.Sprint(kind, " ", n))
 					}
@@ -139,7 +140,7 @@ func TestChaosFailsOneSendOfThree(t *testing.T) {
 				}
 				require.Len(t, failed, 1)
 				assert.Equal(t, failed, chaosKinds(c))
-				assert.Equal(t, c.Chaos().Faults, eventsOf[pocketmq.ChaosInjected](&events))
+				assert.Equal(t, c.Chaos().Faults, rig.EventsOf[pocketmq.ChaosInjected](&events))
 				assert.Len(t, listed(t, c, "orders"), want.stored)
 				assert.Equal(t, kind == "restart", before != c.Broker("broker-a", 0))
 			})
@@ -148,41 +149,41 @@ func TestChaosFailsOneSendOfThree(t *testing.T) {
 }
 
 func TestChaosFailsAMessageOnceEvenIfTheApplicationBuildsItAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := runChaos(t, "1", pocketmq.ClusterConfig{})
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
 		for n := range 3 {
-			_, err := p.Send(t.Context(), text("orders", "%d", n))
+			_, err := p.Send(t.Context(), rig.Text("orders", "%d", n))
 			require.Error(t, err)
 			assert.NotErrorIs(t, err, &protocol.Error{Code: protocol.SystemBusy}, "some clients would not retry")
-			_, err = p.Send(t.Context(), text("orders", "%d", n))
+			_, err = p.Send(t.Context(), rig.Text("orders", "%d", n))
 			require.NoError(t, err)
 		}
 	})
 }
 
 func TestChaosLetsALaterMessagePassASlowQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for _, pop := range []bool{false, true} {
 			c := runChaos(t, "1:slow-queue", pocketmq.ClusterConfig{})
 			publishNumbers(t, c, 3)
 			time.Sleep(time.Minute) // the hold begins with a group's first read
 			got := billing(t, c, pocketmq.ConsumerConfig{Pop: pop})
 			time.Sleep(250 * time.Millisecond)
-			assert.Len(t, got.bodies(), 2)
+			assert.Len(t, got.Bodies(), 2)
 			mqtest.WaitConsumed(t, c, "billing")
-			assert.Equal(t, numbers(3)[c.Chaos().Faults[0].Number-1], string(got.arrivals()[2].msg.Body))
+			assert.Equal(t, rig.Numbers(3)[c.Chaos().Faults[0].Number-1], string(got.Arrivals()[2].Msg.Body))
 		}
 	})
 }
 
 func TestChaosRebalanceRepeatsMessagesInFlight(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for _, assigned := range []bool{false, true} {
 			c := runChaos(t, "1:rebalance", pocketmq.ClusterConfig{})
 			var calls atomic.Int64
-			co := consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "billing", Subscriptions: all("orders"), BrokerAssignment: assigned,
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "billing", Subscriptions: rig.All("orders"), BrokerAssignment: assigned,
 				Handler: func(context.Context, []*pocketmq.MessageExt) error {
 					time.Sleep(50 * time.Millisecond)
 					calls.Add(1)
@@ -198,7 +199,7 @@ func TestChaosRebalanceRepeatsMessagesInFlight(t *testing.T) {
 }
 
 func TestChaosChecksTheFirstTransactionTwiceBeforeItsResult(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := runChaos(t, "1:early-check,duplicate", pocketmq.ClusterConfig{Transport: over})
 		got := billing(t, c, pocketmq.ConsumerConfig{})
 		var checks atomic.Int64
@@ -206,28 +207,28 @@ func TestChaosChecksTheFirstTransactionTwiceBeforeItsResult(t *testing.T) {
 			checks.Add(1)
 			return pocketmq.TransactionUnknown, nil
 		}}
-		producer(t, c, cfg)
-		p := producer(t, c, cfg)
+		rig.Producer(t, c, cfg)
+		p := rig.Producer(t, c, cfg)
 		synctest.Wait()
 		for i, state := range []pocketmq.TransactionState{pocketmq.TransactionRollback, pocketmq.TransactionCommit} {
-			_, err := p.SendInTransaction(t.Context(), text("orders", "%d", i), func(context.Context) (pocketmq.TransactionState, error) {
+			_, err := p.SendInTransaction(t.Context(), rig.Text("orders", "%d", i), func(context.Context) (pocketmq.TransactionState, error) {
 				assert.EqualValues(t, 2, checks.Load())
 				return state, nil
 			})
 			require.NoError(t, err)
 		}
 		mqtest.WaitConsumed(t, c, "billing")
-		assert.Equal(t, []string{"1", "1"}, got.bodies(), "the first message that enters the topic")
+		assert.Equal(t, []string{"1", "1"}, got.Bodies(), "the first message that enters the topic")
 	})
 }
 
 func TestChaosCopiesAreNotListedAsRetriesOrDeadLetters(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for _, cfg := range []pocketmq.ConsumerConfig{{}, {Pop: true}, {Orderly: true}} {
 			c := runChaos(t, "1:duplicate,lost-response", pocketmq.ClusterConfig{})
-			cfg.Group, cfg.Subscriptions, cfg.MaxReconsume = "billing", all("orders"), 1
+			cfg.Group, cfg.Subscriptions, cfg.MaxReconsume = "billing", rig.All("orders"), 1
 			cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return errors.New("bad order") }
-			consumer(t, c, cfg)
+			rig.Consumer(t, c, cfg)
 			publishNumbers(t, c, 3)
 			time.Sleep(2 * time.Second)
 			if !cfg.Pop && !cfg.Orderly {
@@ -241,10 +242,10 @@ func TestChaosCopiesAreNotListedAsRetriesOrDeadLetters(t *testing.T) {
 }
 
 func TestChaosKeepsDelaysAndRecallsExact(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for seed := range 6 {
 			c := runChaos(t, strconv.Itoa(seed), pocketmq.ClusterConfig{})
-			got, p := billing(t, c, pocketmq.ConsumerConfig{}), producer(t, c, pocketmq.ProducerConfig{})
+			got, p := billing(t, c, pocketmq.ConsumerConfig{}), rig.Producer(t, c, pocketmq.ProducerConfig{})
 			res, err := p.Send(t.Context(), &pocketmq.Message{Topic: "orders", Body: []byte("recalled"), Delay: time.Minute})
 			require.NoError(t, err)
 			_, err = p.Recall(t.Context(), "orders", res.RecallHandle)
@@ -252,32 +253,32 @@ func TestChaosKeepsDelaysAndRecallsExact(t *testing.T) {
 			mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Body: []byte("due"), DelayLevel: 16})
 			mqtest.FastForward(t, c, 29*time.Minute)
 			assert.Len(t, mqtest.Scheduled(t, c), 1)
-			assert.Empty(t, got.bodies())
+			assert.Empty(t, got.Bodies())
 			mqtest.FastForward(t, c, time.Minute)
 			mqtest.WaitConsumed(t, c, "billing")
 			assert.Equal(t, []string{"due"}, listed(t, c, "orders"))
 			if seed%5 == 0 {
-				assert.Equal(t, []string{"due"}, got.bodies())
+				assert.Equal(t, []string{"due"}, got.Bodies())
 			} else {
-				assert.Equal(t, []string{"due", "due"}, got.bodies()[:2])
+				assert.Equal(t, []string{"due", "due"}, got.Bodies()[:2])
 			}
 		}
 	})
 }
 
 func TestChaosWithAccessControlANamespaceAndALightQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := runChaos(t, "1", pocketmq.ClusterConfig{ACL: &acl.Config{}, Topics: map[string]int{"dev%orders": 2, "mail": 1}})
 		got := billing(t, c, pocketmq.ConsumerConfig{Namespace: "dev", Credentials: c.Credentials()})
-		p := producer(t, c, pocketmq.ProducerConfig{Namespace: "dev", Credentials: c.Credentials()})
-		for _, body := range numbers(10) {
-			_, err := p.Send(t.Context(), text("orders", "%s", body))
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Namespace: "dev", Credentials: c.Credentials()})
+		for _, body := range rig.Numbers(10) {
+			_, err := p.Send(t.Context(), rig.Text("orders", "%s", body))
 			require.NoError(t, err)
 		}
 		mqtest.WaitConsumed(t, c, "dev%billing")
-		assert.Subset(t, got.bodies(), numbers(10))
-		assert.Greater(t, len(got.bodies()), 10)
-		assert.Equal(t, numbers(10), listed(t, c, "dev%orders"))
+		assert.Subset(t, got.Bodies(), rig.Numbers(10))
+		assert.Greater(t, len(got.Bodies()), 10)
+		assert.Equal(t, rig.Numbers(10), listed(t, c, "dev%orders"))
 
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "mail", Body: []byte("x"), LightQueues: []string{"%LMQ%ann"}})
 		assert.Len(t, listed(t, c, "mail"), 1)
@@ -285,17 +286,17 @@ func TestChaosWithAccessControlANamespaceAndALightQueue(t *testing.T) {
 }
 
 func TestChaosDuplicatesTheFirstMessageAfterAFullDiskAndADeletion(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := runChaos(t, "1:duplicate", pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
 		require.NoError(t, c.FullDisk("broker-a", 0, true))
-		_, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("orders", "refused"))
+		_, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("orders", "refused"))
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 		assert.Empty(t, c.Chaos().Faults)
 		require.NoError(t, c.FullDisk("broker-a", 0, false))
 		time.Sleep(20 * time.Second)
 		for range 2 {
 			publishNumbers(t, c, 1)
-			assert.Len(t, queueContent(t, c, queue("orders", "broker-a", 0)), 2)
+			assert.Len(t, rig.QueueContent(t, c, rig.Queue("orders", "broker-a", 0)), 2)
 			require.NoError(t, c.Admin().DeleteTopic(t.Context(), "orders"))
 			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "orders", ReadQueues: 1}))
 		}
@@ -303,7 +304,7 @@ func TestChaosDuplicatesTheFirstMessageAfterAFullDiskAndADeletion(t *testing.T) 
 }
 
 func TestChaosEndsAfter1000MessagesOfATopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := runChaos(t, "1", pocketmq.ClusterConfig{})
 		publishNumbers(t, c, 1000)
 		faults := chaosKinds(c)
@@ -315,9 +316,9 @@ func TestChaosEndsAfter1000MessagesOfATopic(t *testing.T) {
 }
 
 func TestChaosReportsANamedFaultThatItLeavesOut(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		oneway := func(_ *pocketmq.Cluster, p *pocketmq.Producer) {
-			require.NoError(t, p.SendOneway(t.Context(), text("audit", "x")))
+			require.NoError(t, p.SendOneway(t.Context(), rig.Text("audit", "x")))
 		}
 		for _, tc := range []struct {
 			kind, why string
@@ -331,10 +332,10 @@ func TestChaosReportsANamedFaultThatItLeavesOut(t *testing.T) {
 			{"busy", "faults of its own", 0, func(c *pocketmq.Cluster, _ *pocketmq.Producer) { c.Inject(pocketmq.Fault{Topic: "orders"}) }},
 		} {
 			c := runChaos(t, "1:"+tc.kind, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: tc.slaves}}})
-			p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
 			tc.prepare(c, p)
 			for n := range 3 {
-				_, err := p.Send(t.Context(), text("orders", "%d", n))
+				_, err := p.Send(t.Context(), rig.Text("orders", "%d", n))
 				require.NoError(t, err)
 			}
 			require.Len(t, c.Chaos().Faults, 1)
@@ -344,8 +345,8 @@ func TestChaosReportsANamedFaultThatItLeavesOut(t *testing.T) {
 }
 
 func TestChaosIsRefusedWithADirectory(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
 		assert.ErrorIs(t, c.SetChaos(t.Context(), "1"), pocketmq.ErrNotSupported)
 		assert.ErrorIs(t, c.SetChaos(t.Context(), "one"), pocketmq.ErrInvalidConfig)
 		assert.NoError(t, c.SetChaos(t.Context(), "off"))

@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestBrokerOnAWildcardAddressIsReachableAtItsAdvertisedOne(t *testing.T) {
@@ -47,7 +48,7 @@ func TestBrokerOnAWildcardAddressIsReachableAtItsAdvertisedOne(t *testing.T) {
 		admin, err := pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: cfg.NameServers, Transport: pocketmq.TCP(host)})
 		require.NoError(t, err)
 		require.NoError(t, admin.Start(t.Context()))
-		r, err := p.Send(t.Context(), text("T", "x"))
+		r, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		m, err := admin.MessageByID(t.Context(), r.OffsetMsgID)
 		require.NoError(t, err)
@@ -65,29 +66,29 @@ func TestMembersOfAClusterShareAnAdvertisedHost(t *testing.T) {
 			for _, name := range []string{"broker-a", "broker-b"} {
 				cfg.Groups = append(cfg.Groups, pocketmq.BrokerGroup{Name: name, Config: pocketmq.BrokerConfig{AdvertiseAddr: "127.0.0.7"}})
 			}
-			c := run(t, cfg)
+			c := rig.Run(t, cfg)
 			addrs := make(map[string]bool)
 			for b := range c.Brokers() {
 				addrs[b.Addr()] = true
 				assert.True(t, strings.HasPrefix(b.Addr(), "127.0.0.7:"), "%s: %s", what, b.Addr())
 			}
 			require.Len(t, addrs, 2, "each has a port of its own")
-			p := producer(t, c, pocketmq.ProducerConfig{})
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 			for range 4 {
-				sendNow(t, p, text("T", "x"))
+				rig.SendNow(t, p, rig.Text("T", "x"))
 			}
 			before := c.Broker("broker-a", 0).Addr()
 			require.NoError(t, c.Kill("broker-a", 0))
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 			assert.Equal(t, before, c.Broker("broker-a", 0).Addr(), what)
-			stop(t, c)
+			rig.Stop(t, c)
 		}
 	})
 }
 
 func TestRestartedBrokerKeepsItsPort(t *testing.T) {
 	for what, addr := range map[string]string{"chosen by the transport": "", "a free port": "127.0.0.1:0"} {
-		c := run(t, pocketmq.ClusterConfig{
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Transport: pocketmq.TCP("127.0.0.1"), Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Addrs: []string{addr}}}, NameServerAddrs: []string{addr},
 		})
 		for range 3 {
@@ -103,7 +104,7 @@ func TestRestartedBrokerKeepsItsPort(t *testing.T) {
 }
 
 func TestNameServersMayHaveNames(t *testing.T) {
-	c := run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), NameServers: 2, Topics: map[string]int{"T": 1}})
+	c := rig.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), NameServers: 2, Topics: map[string]int{"T": 1}})
 	var list []string
 	for _, addr := range c.NameServerAddrs() {
 		_, port, err := net.SplitHostPort(addr)
@@ -114,7 +115,7 @@ func TestNameServersMayHaveNames(t *testing.T) {
 		p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: servers, Transport: pocketmq.TCP("localhost")})
 		require.NoError(t, err)
 		require.NoError(t, p.Start(t.Context()))
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err, "%q", servers)
 		require.NoError(t, p.Close())
 	}
@@ -141,7 +142,7 @@ func TestNameServersMayHaveNames(t *testing.T) {
 func TestAClusterReachesItsServersWhateverItAdvertises(t *testing.T) {
 	for name, failover := range map[string]bool{"static": false, "failover": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c := mqtest.Run(t, pocketmq.ClusterConfig{
 					Transport: remoting.NewTransport("127.0.0.1", pipenet.New()), Topics: map[string]int{"T": 1},
 					Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 2, Config: pocketmq.BrokerConfig{
@@ -160,7 +161,7 @@ func TestAClusterReachesItsServersWhateverItAdvertises(t *testing.T) {
 
 // The port of AdvertiseAddr leads to the listener for clients.
 func TestSlavesKeepTheReplicationPortOfAMasterWithAForwardedPort(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		over := remoting.NewTransport("127.0.0.1", pipenet.New())
 		names, err := pocketmq.NewNameServer(pocketmq.NameServerConfig{Transport: over})
 		require.NoError(t, err)

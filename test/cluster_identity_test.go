@@ -12,22 +12,23 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestAStoppedMembersAddressStaysWithItsCluster(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		cfg := pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}}
-		first := run(t, cfg)
-		p := producer(t, first, pocketmq.ProducerConfig{})
-		sendNow(t, p, text("T", "x"))
+		first := rig.Run(t, cfg)
+		p := rig.Producer(t, first, pocketmq.ProducerConfig{})
+		rig.SendNow(t, p, rig.Text("T", "x"))
 		addr := first.Broker("broker-a", 0).Addr()
 		require.NoError(t, first.Kill("broker-a", 0))
 		require.NoError(t, first.KillNameServer(0))
 		synctest.Wait()
 
-		second := run(t, cfg) // with the same names
+		second := rig.Run(t, cfg) // with the same names
 		assert.NotEqual(t, first.NameServerAddrs(), second.NameServerAddrs())
-		_, err := p.Send(t.Context(), text("T", "y"))
+		_, err := p.Send(t.Context(), rig.Text("T", "y"))
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		assert.Zero(t, second.Broker("broker-a", 0).Status().WrittenPosition)
 
@@ -38,10 +39,10 @@ func TestAStoppedMembersAddressStaysWithItsCluster(t *testing.T) {
 }
 
 func TestAClosedClustersAddressesGoToTheNextOne(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		first := run(t, pocketmq.ClusterConfig{Transport: over})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		first := rig.Run(t, pocketmq.ClusterConfig{Transport: over})
 		require.NoError(t, first.Close())
-		second := run(t, pocketmq.ClusterConfig{Transport: over})
+		second := rig.Run(t, pocketmq.ClusterConfig{Transport: over})
 		assert.Equal(t, first.NameServerAddrs(), second.NameServerAddrs())
 		assert.Equal(t, first.Broker("broker-a", 0).Addr(), second.Broker("broker-a", 0).Addr())
 	})
@@ -53,33 +54,33 @@ func TestABrokerAtAReusedAddressServesNothingMeantForTheFormerOne(t *testing.T) 
 		"another cluster": {"other", "broker-a"}, "another broker group": {"DefaultCluster", "broker-b"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 				topics := map[string]int{"T": 1}
-				first := run(t, pocketmq.ClusterConfig{Transport: over, Topics: topics})
-				p := producer(t, first, pocketmq.ProducerConfig{})
-				var in inbox
-				consumer(t, first, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("g")})
-				sendNow(t, p, text("T", "before"))
+				first := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: topics})
+				p := rig.Producer(t, first, pocketmq.ProducerConfig{})
+				var in rig.Inbox
+				rig.Consumer(t, first, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("g")})
+				rig.SendNow(t, p, rig.Text("T", "before"))
 				synctest.Wait()
 				addr := first.Broker("broker-a", 0).Addr()
 				require.NoError(t, first.Kill("broker-a", 0))
 				synctest.Wait()
 
-				second := run(t, pocketmq.ClusterConfig{Name: other.cluster, Transport: over, Topics: topics, Groups: []pocketmq.BrokerGroup{{Name: other.group, Addrs: []string{addr}}}})
+				second := rig.Run(t, pocketmq.ClusterConfig{Name: other.cluster, Transport: over, Topics: topics, Groups: []pocketmq.BrokerGroup{{Name: other.group, Addrs: []string{addr}}}})
 				served := second.Inject(pocketmq.Fault{Node: other.group + "/0"})
-				_, err := p.Send(t.Context(), text("T", "refused"))
+				_, err := p.Send(t.Context(), rig.Text("T", "refused"))
 				assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 				assert.NotErrorIs(t, err, pocketmq.ErrUnknownOutcome)
 				assert.ErrorContains(t, err, other.group+" of cluster "+other.cluster+" listens there")
-				_ = p.SendOneway(t.Context(), text("T", "refused")) // over a wire it has no result
+				_ = p.SendOneway(t.Context(), rig.Text("T", "refused")) // over a wire it has no result
 				time.Sleep(time.Minute)
 				assert.Zero(t, served.Hits())
 
 				require.NoError(t, first.Restart(t.Context(), "broker-a", 0))
 				assert.NotEqual(t, addr, first.Broker("broker-a", 0).Addr())
-				sendNow(t, p, text("T", "moved"))
+				rig.SendNow(t, p, rig.Text("T", "moved"))
 				time.Sleep(time.Minute)
-				assert.Contains(t, in.bodies(), "moved")
+				assert.Contains(t, in.Bodies(), "moved")
 				assert.Zero(t, served.Hits())
 			})
 		})
@@ -87,58 +88,58 @@ func TestABrokerAtAReusedAddressServesNothingMeantForTheFormerOne(t *testing.T) 
 }
 
 func TestAClientThatKnowsBothOwnersOfAnAddressKeepsThemApart(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{Topics: map[string]int{"T": 1}}}}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		sendNow(t, p, text("T", "x"))
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{Topics: map[string]int{"T": 1}}}}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.SendNow(t, p, rig.Text("T", "x"))
 		addr := c.Broker("a", 0).Addr()
 		require.NoError(t, c.Kill("a", 0))
 		synctest.Wait()
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "b", Addrs: []string{addr}, Config: pocketmq.BrokerConfig{Topics: map[string]int{"U": 1}}}))
-		sendNow(t, p, text("U", "x"))
+		rig.SendNow(t, p, rig.Text("U", "x"))
 		sends := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage})
-		_, err := p.SendTo(t.Context(), queue("T", "a", 0), text("T", "x"))
+		_, err := p.SendTo(t.Context(), rig.Queue("T", "a", 0), rig.Text("T", "x"))
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		assert.Zero(t, sends.Hits())
-		sendNow(t, p, text("U", "x"))
+		rig.SendNow(t, p, rig.Text("U", "x"))
 	})
 }
 
 func TestANameServerDropsTheFormerOwnerOfAnAddress(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a"), Topics: map[string]int{"T": 1}, OnEvent: events.add})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a"), Topics: map[string]int{"T": 1}, OnEvent: events.Add})
 		addr := c.Broker("a", 0).Addr()
-		links(t, c).CutOneWay("a/0", "ns-0") // the name server misses the end of the session
+		rig.Links(t, c).CutOneWay("a/0", "ns-0") // the name server misses the end of the session
 		require.NoError(t, c.Kill("a", 0))
 		_, err := dialNameServer(t, c, 0).RegisterBroker(t.Context(), &protocol.RegisterBrokerRequest{Cluster: "DefaultCluster", BrokerName: "b", Addr: addr})
 		require.NoError(t, err)
 		_, err = c.Admin().Route(t.Context(), "T")
 		assert.ErrorIs(t, err, pocketmq.ErrNoRoute)
 		synctest.Wait()
-		gone := eventsOf[pocketmq.BrokerExpired](&events)
+		gone := rig.EventsOf[pocketmq.BrokerExpired](&events)
 		require.Len(t, gone, 1)
 		assert.Equal(t, []string{"a", "address reused"}, []string{gone[0].Broker, gone[0].Reason})
 	})
 }
 
 func TestAStoppedControllerKeepsItsAddress(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: trio(), Topics: map[string]int{"T": 1}})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: rig.Trio(), Topics: map[string]int{"T": 1}})
 		require.NoError(t, c.KillController("broker-a"))
 		probe, err := over.ListenStream(t.Context(), protocol.Listen{Node: "controller/broker-a"})
 		require.NoError(t, err)
 		defer probe.Close()
 		require.NoError(t, c.RestartController(t.Context(), "broker-a"))
 		time.Sleep(time.Minute)
-		sendNow(t, producer(t, c, pocketmq.ProducerConfig{}), text("T", "x"))
+		rig.SendNow(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Text("T", "x"))
 	})
 }
 
 func TestANameServerWarnsOfTwoBrokersWithOneName(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var log strings.Builder
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a"), Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a"), Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 		twin, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Name: "a", Dir: t.TempDir(), NameServers: c.NameServerAddrs(), Transport: c.Transport(), Addr: "127.9.0.1:10911"})
 		require.NoError(t, err)
 		require.NoError(t, twin.Start(t.Context()))

@@ -9,12 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestInSyncGroupSurvivesRepeatedMasterFailures(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Transport: over})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Duo(pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Transport: over})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		wait := func(limit time.Duration) *pocketmq.Broker {
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
@@ -23,24 +24,24 @@ func TestInSyncGroupSurvivesRepeatedMasterFailures(t *testing.T) {
 			return master
 		}
 		for round := range 4 {
-			replicated(t, p, 10*round, 10)
+			rig.SendNumbers(t, p, 10*round, 10)
 			old := wait(time.Second)
 			require.NoError(t, c.Kill("broker-a", old.ID()))
 			assert.Nil(t, c.Master("broker-a"))
 			master := wait(7 * time.Second)
-			assert.Equal(t, counted(10*round+10), contentAt(t, c, master.ID()), "though no send has waited for it")
+			assert.Equal(t, rig.NumbersInOrder(10*round+10), rig.ContentAt(t, c, master.ID()), "though no send has waited for it")
 			require.NoError(t, c.Restart(t.Context(), "broker-a", old.ID()))
 		}
 	})
 }
 
 func TestWaitInSyncNamesMissingReplicas(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
 		_, err := c.WaitInSync(t.Context(), "nobody")
 		assert.ErrorIs(t, err, pocketmq.ErrNotFound)
 		require.NoError(t, c.Pause("broker-a", 1))
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err = c.WaitInSync(ctx, "broker-a")
@@ -64,23 +65,23 @@ func waitInSync(t *testing.T, c *pocketmq.Cluster) error {
 }
 
 func TestASlaveThatLostPowerCanBeElectedAfterWaitInSync(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Transport: over})
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Duo(pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Transport: over})
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
 		time.Sleep(2100 * time.Millisecond) // the master has just heard from the controller
 		require.NoError(t, c.PowerOff("broker-a", 1))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
 		require.NoError(t, waitInSync(t, c))
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, waitInSync(t, c))
-		assert.Equal(t, counted(10), contentAt(t, c, 1))
+		assert.Equal(t, rig.NumbersInOrder(10), rig.ContentAt(t, c, 1))
 	})
 }
 
 func TestWaitInSyncTakesNoDeposedMaster(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{})})
-		links(t, c).Drop("broker-a/0", "*")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Duo(pocketmq.BrokerConfig{})})
+		rig.Links(t, c).Drop("broker-a/0", "*")
 		time.Sleep(10 * time.Second)
 		require.NoError(t, c.Kill("broker-a", 1))
 		assert.ErrorContains(t, waitInSync(t, c), "the epoch of broker-a/0 has ended")
@@ -88,8 +89,8 @@ func TestWaitInSyncTakesNoDeposedMaster(t *testing.T) {
 }
 
 func TestWaitInSyncWaitsForTheController(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{})})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Duo(pocketmq.BrokerConfig{})})
 		require.NoError(t, c.KillController("broker-a"))
 		assert.ErrorContains(t, waitInSync(t, c), "its controller is not running")
 		time.AfterFunc(time.Second, func() { assert.NoError(t, c.RestartController(t.Context(), "broker-a")) })
@@ -98,9 +99,9 @@ func TestWaitInSyncWaitsForTheController(t *testing.T) {
 }
 
 func TestOfTwoMastersTheLaterOneCounts(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: trio()})
-		links(t, c).Drop("broker-a/0", "*")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Trio()})
+		rig.Links(t, c).Drop("broker-a/0", "*")
 		time.Sleep(10 * time.Second)
 		require.Equal(t, pocketmq.RoleMaster, c.Broker("broker-a", 0).Role())
 		assert.Equal(t, int64(2), c.Master("broker-a").Epoch())
@@ -108,13 +109,13 @@ func TestOfTwoMastersTheLaterOneCounts(t *testing.T) {
 }
 
 func TestHAMaxLagDecidesWhenASlaveIsOutOfSync(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{HAMaxLag: 2 * time.Second}})
-		links(t, c).Drop("broker-a/0", "broker-a/1")
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{HAMaxLag: 2 * time.Second}})
+		rig.Links(t, c).Drop("broker-a/0", "broker-a/1")
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
 		time.Sleep(time.Second)
-		assert.True(t, inSyncAt(c, 0, 1))
+		assert.True(t, rig.InSyncAt(c, 0, 1))
 		time.Sleep(2 * time.Second)
-		assert.False(t, inSyncAt(c, 0, 1))
+		assert.False(t, rig.InSyncAt(c, 0, 1))
 	})
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // toolEnv holds the number of a run and the directory.
@@ -56,7 +57,7 @@ func TestToolChild(t *testing.T) {
 	p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{SendTimeout: time.Minute})
 	require.NoError(t, err)
 	for i := range toolSends {
-		require.NoError(t, second(p.Send(t.Context(), text("T", "%d-%d", run, i))))
+		require.NoError(t, rig.ErrorOf(p.Send(t.Context(), rig.Text("T", "%d-%d", run, i))))
 		fmt.Printf("acknowledged %d-%d\n", run, i)
 	}
 	require.NoError(t, c.Close())
@@ -120,10 +121,10 @@ func TestConcurrentShortRunsOnOneDirectoryLoseNothing(t *testing.T) {
 	}
 	require.NoError(t, runs.Wait())
 
-	c := run(t, toolConfig(dir, 0))
-	var got inbox
-	consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: got.handler("c")})
+	c := rig.Run(t, toolConfig(dir, 0))
+	var got rig.Inbox
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: got.Handler("c")})
 	require.NoError(t, c.WaitConsumed(t.Context(), "g"))
-	assert.Subset(t, got.bodies(), acknowledged)
-	t.Logf("%d messages acknowledged, %d delivered", len(acknowledged), len(got.bodies()))
+	assert.Subset(t, got.Bodies(), acknowledged)
+	t.Logf("%d messages acknowledged, %d delivered", len(acknowledged), len(got.Bodies()))
 }

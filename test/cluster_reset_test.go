@@ -11,10 +11,11 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestClusterResetLeavesNothing(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		ctx := t.Context()
 		c := mqtest.Run(t, pocketmq.ClusterConfig{
 			Transport: over, NameServers: 2, Topics: map[string]int{"T": 1}, CompactedTopics: map[string]int{"C": 1},
@@ -74,7 +75,7 @@ func TestClusterResetLeavesNothing(t *testing.T) {
 }
 
 func TestARunningConsumerSkipsNothingAfterAClusterReset(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		for _, g := range []pocketmq.BrokerGroup{{Name: "a"}, {Name: "b", Slaves: 1}, {Name: "c", Slaves: 1, Config: pocketmq.BrokerConfig{Failover: true}}} {
 			c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{g}})
 			got := make(chan string, 10)
@@ -98,7 +99,7 @@ func TestARunningConsumerSkipsNothingAfterAClusterReset(t *testing.T) {
 }
 
 func TestClusterResetKeepsADataDirectory(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := mqtest.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("kept")})
 		assert.ErrorIs(t, c.Reset(t.Context()), pocketmq.ErrNotSupported)
@@ -109,14 +110,14 @@ func TestClusterResetKeepsADataDirectory(t *testing.T) {
 }
 
 func TestAConsumerFromBeforeAResetIsReportedWhenItSharesItsGroup(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 2}, Groups: groups("a", "b")})
 		start := func(group, name string) *pocketmq.Consumer {
-			cfg := pocketmq.ConsumerConfig{Group: group, InstanceName: name, Subscriptions: all("T"), Handler: new(inbox).handler(name)}
+			cfg := pocketmq.ConsumerConfig{Group: group, InstanceName: name, Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler(name)}
 			if group == "broadcast" {
 				cfg.Model = pocketmq.Broadcasting
 			}
-			return consumer(t, c, cfg)
+			return rig.Consumer(t, c, cfg)
 		}
 		leftover, restarted := start("G", "leftover"), start("restarted", "one")
 		start("listeners", "one")

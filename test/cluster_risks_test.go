@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestWhatThreatensMessagesIsVisibleWithoutALogger(t *testing.T) {
@@ -21,21 +22,21 @@ func TestWhatThreatensMessagesIsVisibleWithoutALogger(t *testing.T) {
 	}{
 		"a leftover directory": {
 			before: func(t *testing.T, dir string) {
-				c := run(t, expiringGroups(dir, false, "old"))
+				c := rig.Run(t, expiringGroups(dir, false, "old"))
 				fillLogFiles(t, c, "old")
-				stop(t, c)
+				rig.Stop(t, c)
 			},
 			kind: "stalled", text: string(filepath.Separator) + "old-0",
 		},
 		"a shared directory": {
-			before: func(t *testing.T, dir string) { run(t, expiringGroups(dir, false, "other")) },
+			before: func(t *testing.T, dir string) { rig.Run(t, expiringGroups(dir, false, "other")) },
 			kind:   "unprotected", text: "another cluster",
 		},
 		"a start without Durable": {
 			before: func(t *testing.T, dir string) {
-				c := run(t, expiringGroups(dir, true, "a"))
+				c := rig.Run(t, expiringGroups(dir, true, "a"))
 				fillLogFiles(t, c, "a")
-				stop(t, c)
+				rig.Stop(t, c)
 			},
 			kind: "unprotected", text: "set Durable",
 		},
@@ -43,14 +44,14 @@ func TestWhatThreatensMessagesIsVisibleWithoutALogger(t *testing.T) {
 			during: func(t *testing.T, c *pocketmq.Cluster) {
 				require.NoError(t, c.Admin().CreateSubscription(t.Context(), "g", "T"))
 				fillLogFiles(t, c, "a")
-				time.Sleep(pastRetention)
+				time.Sleep(rig.PastRetention)
 			},
 			kind: "lost", text: "group=g",
 		},
 		"a consumer": {
 			during: func(t *testing.T, c *pocketmq.Cluster) {
 				fail := func(context.Context, []*pocketmq.MessageExt) error { return assert.AnError }
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: all("T"), Handler: fail})
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), Handler: fail})
 				fillLogFiles(t, c, "a")
 				time.Sleep(time.Second)
 			},
@@ -58,14 +59,14 @@ func TestWhatThreatensMessagesIsVisibleWithoutALogger(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var events eventLog
+			rig.Bubble(t, func(t *testing.T) {
+				var events rig.EventLog
 				cfg := expiringGroups(t.TempDir(), false, "a")
-				cfg.OnEvent = events.add
+				cfg.OnEvent = events.Add
 				if tc.before != nil {
 					tc.before(t, cfg.Dir)
 				}
-				c, err := startCluster(t.Context(), t, cfg)
+				c, err := rig.StartCluster(t.Context(), t, cfg)
 				require.NoError(t, err)
 				defer c.Close()
 				if tc.during != nil {
@@ -77,18 +78,18 @@ func TestWhatThreatensMessagesIsVisibleWithoutALogger(t *testing.T) {
 				require.NotEmpty(t, risks)
 				assert.Equal(t, tc.kind, risks[0].Kind)
 				assert.Contains(t, risks[0].Text, tc.text)
-				assert.Equal(t, risks, eventsOf[pocketmq.MessagesAtRisk](&events))
+				assert.Equal(t, risks, rig.EventsOf[pocketmq.MessagesAtRisk](&events))
 			})
 		})
 	}
 }
 
 func TestRisksNeedNoOnEventAndEndWithAReset(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, expiringGroups("", false, "a"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, expiringGroups("", false, "a"))
 		require.NoError(t, c.Admin().CreateSubscription(t.Context(), "g", "T"))
 		fillLogFiles(t, c, "a")
-		time.Sleep(pastRetention)
+		time.Sleep(rig.PastRetention)
 		assert.NotEmpty(t, c.Status().Risks)
 		require.NoError(t, c.Reset(t.Context()))
 		assert.Zero(t, c.Status())

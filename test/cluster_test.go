@@ -19,12 +19,13 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestTheZeroClusterIsOneNameServerAndOneBroker(t *testing.T) {
-	ofMemory(t, "the zero cluster is in memory")
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
+	rig.SkipUnlessMemory(t, "the zero cluster is in memory")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
 		b := c.Broker("broker-a", 0)
 		require.NotNil(t, b)
 		assert.Equal(t, "broker-a", b.Name())
@@ -54,24 +55,24 @@ func TestTheZeroClusterIsOneNameServerAndOneBroker(t *testing.T) {
 		assert.Equal(t, "broker-a-0", filepath.Base(b.Dir()))
 
 		dir := b.Dir()
-		stop(t, c)
+		rig.Stop(t, c)
 		assert.NoDirExists(t, filepath.Dir(dir), "an ephemeral directory is removed")
 	})
 }
 
 func TestAClusterMayHaveTheTopicForTraces(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"RMQ_SYS_TRACE_TOPIC": 2}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"RMQ_SYS_TRACE_TOPIC": 2}})
 		route, err := c.Admin().Route(t.Context(), "RMQ_SYS_TRACE_TOPIC")
 		require.NoError(t, err)
 		assert.Equal(t, 2, route.Queues[0].WriteQueues)
-		_, err = startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"SELF_TEST_TOPIC": 1}})
+		_, err = rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"SELF_TEST_TOPIC": 1}})
 		require.ErrorIs(t, err, pocketmq.ErrIllegalName)
 	})
 }
 
 func TestTopicsOnReopening(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		queues := func(c *pocketmq.Cluster) map[string]int {
 			n := make(map[string]int)
@@ -89,15 +90,15 @@ func TestTopicsOnReopening(t *testing.T) {
 			}
 			return n
 		}
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("a", "b"), Topics: map[string]int{"grows": 2, "shrinks": 4, "stays": 3}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("a", "b"), Topics: map[string]int{"grows": 2, "shrinks": 4, "stays": 3}})
 		assert.Equal(t, map[string]int{"grows": 4, "shrinks": 8, "stays": 6}, queues(c))
-		stop(t, c)
-		c = run(t, pocketmq.ClusterConfig{
+		rig.Stop(t, c)
+		c = rig.Run(t, pocketmq.ClusterConfig{
 			Dir: dir, Topics: map[string]int{"grows": 5, "shrinks": 1, "new": 2},
 			Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{Topics: map[string]int{"new": 7}}}, {Name: "b"}},
 		})
 		assert.Equal(t, map[string]int{"grows": 10, "shrinks": 8, "stays": 6, "new": 9}, queues(c), "missing ones are created, counts grow and never shrink")
-		stop(t, c)
+		rig.Stop(t, c)
 		for _, name := range []string{"a-0", "b-0"} {
 			assert.FileExists(t, filepath.Join(dir, name, "FORMAT"))
 		}
@@ -105,30 +106,30 @@ func TestTopicsOnReopening(t *testing.T) {
 }
 
 func TestDataOutlivesTheCluster(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}}
-		c := run(t, cfg)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		c := rig.Run(t, cfg)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 10, 0)
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("1")})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("1")})
 		synctest.Wait()
-		require.Len(t, in.arrivals(), 10, "a new group starts at 0 of a queue that holds its first message")
+		require.Len(t, in.Arrivals(), 10, "a new group starts at 0 of a queue that holds its first message")
 		sendNumbered(t, p, 10, 1, 10)
-		stop(t, c)
+		rig.Stop(t, c)
 
-		c = run(t, cfg)
-		p = producer(t, c, pocketmq.ProducerConfig{})
+		c = rig.Run(t, cfg)
+		p = rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 11, 5, 11)
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("2")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("2")})
 		synctest.Wait()
 		var got []string
-		for _, a := range in.arrivals() {
-			got = append(got, string(a.msg.Body))
+		for _, a := range in.Arrivals() {
+			got = append(got, string(a.Msg.Body))
 		}
 		seen := slices.Clone(got)
 		slices.Sort(seen)
-		assert.Equal(t, numbered(0, 16), slices.Compact(seen))
+		assert.Equal(t, rig.NumberedBodies(0, 16), slices.Compact(seen))
 		assert.LessOrEqual(t, len(got), 17, "at most what was in flight at Close is redelivered")
 	})
 }
@@ -137,23 +138,23 @@ func TestKillAndRestartKeepTheAddressAndAcknowledgedMessages(t *testing.T) {
 	t.Parallel()
 	for _, real := range []bool{true, false} {
 		t.Run(fmt.Sprint("real directory ", real), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var events eventLog
-				cfg := pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}, OnEvent: events.add}
+			rig.Bubble(t, func(t *testing.T) {
+				var events rig.EventLog
+				cfg := pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}, OnEvent: events.Add}
 				if real {
 					cfg.Dir = t.TempDir()
 				}
-				c := run(t, cfg)
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				c := rig.Run(t, cfg)
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				sendNumbered(t, p, 0, 25, 0)
 				old := c.Broker("broker-a", 0)
 				addr, dir := old.Addr(), old.Dir()
-				check(t, c)
+				rig.Check(t, c)
 				require.NoError(t, c.Kill("broker-a", 0))
 				assert.Same(t, old, c.Broker("broker-a", 0), "the last instance")
 				assert.False(t, old.Status().Writable)
 				synctest.Wait()
-				gone := eventsOf[pocketmq.BrokerExpired](&events)
+				gone := rig.EventsOf[pocketmq.BrokerExpired](&events)
 				require.Len(t, gone, 1, "its connection was reset")
 				assert.Equal(t, "connection closed", gone[0].Reason)
 				assert.Error(t, c.Kill("broker-a", 0), "it does not run")
@@ -173,14 +174,14 @@ func TestKillAndRestartKeepTheAddressAndAcknowledgedMessages(t *testing.T) {
 				assert.Equal(t, addr, b.Addr())
 				assert.Equal(t, dir, b.Dir())
 				assert.Zero(t, b.Status().Cut)
-				assert.Equal(t, numbered(0, 25), bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
+				assert.Equal(t, rig.NumberedBodies(0, 25), rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
 				route, err = c.Admin().Route(t.Context(), "T")
 				require.NoError(t, err)
 				assert.Len(t, route.Queues, 2, "routable when Restart returns")
 				sendNumbered(t, p, 25, 1, 25) // with the producer of before
 
 				// A broker that was closed can be restarted as well.
-				check(t, c)
+				rig.Check(t, c)
 				require.NoError(t, b.Close())
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 				sendNumbered(t, p, 26, 1, 26)
@@ -190,19 +191,19 @@ func TestKillAndRestartKeepTheAddressAndAcknowledgedMessages(t *testing.T) {
 }
 
 func TestConsumersResumeAfterKillAndRestart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}, Dir: t.TempDir()})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}, Dir: t.TempDir()})
+		var in rig.Inbox
 		cs := []*pocketmq.Consumer{
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("1")}),
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("2")}),
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("1")}),
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("2")}),
 		}
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sent := 0
 		send := func(n int) {
 			t.Helper()
 			for range n {
-				_, err := p.Send(t.Context(), text("T", "%d", sent))
+				_, err := p.Send(t.Context(), rig.Text("T", "%d", sent))
 				require.NoError(t, err)
 				sent++
 			}
@@ -210,7 +211,7 @@ func TestConsumersResumeAfterKillAndRestart(t *testing.T) {
 		for round := range 3 {
 			send(20)
 			time.Sleep(time.Duration(round) * 7 * time.Second)
-			check(t, c)
+			rig.Check(t, c)
 			require.NoError(t, c.Kill("broker-a", 0))
 			send(20)
 			time.Sleep(10 * time.Second)
@@ -218,18 +219,18 @@ func TestConsumersResumeAfterKillAndRestart(t *testing.T) {
 			send(20)
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			got := in.bodies()
-			assert.Equal(t, numbers(sent), slices.Compact(got), "round %d", round)
+			got := in.Bodies()
+			assert.Equal(t, rig.Numbers(sent), slices.Compact(got), "round %d", round)
 			assert.Equal(t, []int{2, 2}, sizes(cs))
 		}
 	})
 }
 
 func TestANameServerThatWasKilledHasItsRoutesBackWhenItIsRestarted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		start := time.Now()
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		sleepUntil(start.Add(7 * time.Second))
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		rig.SleepUntil(start.Add(7 * time.Second))
 		old := c.NameServer(0)
 		require.NoError(t, c.KillNameServer(0))
 		assert.Error(t, c.KillNameServer(0), "it does not run")
@@ -245,12 +246,12 @@ func TestANameServerThatWasKilledHasItsRoutesBackWhenItIsRestarted(t *testing.T)
 }
 
 func TestBrokersCanBeRestartedWhileANameServerIsDown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 1, 0)
 		require.NoError(t, c.KillNameServer(0))
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		sendNumbered(t, p, 1, 1, 1)
@@ -262,8 +263,8 @@ func TestAGroupThatCannotBeAddedLeavesNoMemberRunning(t *testing.T) {
 	t.Parallel()
 	for name, failover := range map[string]bool{"plain": false, "failover": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
 				inTheWay := filepath.Join(filepath.Dir(c.Broker("broker-a", 0).Dir()), "broker-b-2")
 				require.NoError(t, os.WriteFile(inTheWay, nil, 0o644))
 				g := pocketmq.BrokerGroup{Name: "broker-b", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: failover}}
@@ -278,8 +279,8 @@ func TestAGroupThatCannotBeAddedLeavesNoMemberRunning(t *testing.T) {
 }
 
 func TestAddGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 2}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 2}})
 		begin := time.Now()
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-b", Config: pocketmq.BrokerConfig{Topics: map[string]int{"U": 3}}}))
 		assert.Equal(t, begin, time.Now())
@@ -302,20 +303,20 @@ func TestAddGroup(t *testing.T) {
 		assert.ErrorIs(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "broker-c"}), context.Canceled)
 		assert.Nil(t, c.Broker("broker-c", 0))
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-c"}), "a failed one may be repeated")
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-b", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-b", 0))
 	})
 }
 
 func TestStartClusterThatFailsLeavesNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		root := t.TempDir()
-		used := run(t, pocketmq.ClusterConfig{Dir: filepath.Join(root, "used")})
+		used := rig.Run(t, pocketmq.ClusterConfig{Dir: filepath.Join(root, "used")})
 		file := filepath.Join(root, "file")
 		require.NoError(t, os.WriteFile(file, []byte("x"), 0o600))
 		net := pocketmq.InMemory()
-		taken := run(t, pocketmq.ClusterConfig{Transport: net})
+		taken := rig.Run(t, pocketmq.ClusterConfig{Transport: net})
 		cancelled, cancel := context.WithCancel(t.Context())
 		cancel()
 		temps := func() int {
@@ -348,7 +349,7 @@ func TestStartClusterThatFailsLeavesNothing(t *testing.T) {
 				taken.Broker("broker-a", 0).Addr(),
 			},
 		} {
-			c, err := startCluster(tc.ctx, t, tc.cfg)
+			c, err := rig.StartCluster(tc.ctx, t, tc.cfg)
 			assert.Nil(t, c, name)
 			require.Error(t, err, name)
 			assert.ErrorContains(t, err, tc.names, name)
@@ -359,29 +360,29 @@ func TestStartClusterThatFailsLeavesNothing(t *testing.T) {
 		data, err := os.ReadFile(file)
 		require.NoError(t, err)
 		assert.Equal(t, "x", string(data))
-		_, err = startCluster(cancelled, t, pocketmq.ClusterConfig{})
+		_, err = rig.StartCluster(cancelled, t, pocketmq.ClusterConfig{})
 		assert.ErrorIs(t, err, context.Canceled)
 		require.NoError(t, used.Broker("broker-a", 0).Check(t.Context()), "those that ran are not disturbed")
 	})
 }
 
 func TestSeveralClustersOnOneNetwork(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		net := pocketmq.InMemory()
-		one := run(t, pocketmq.ClusterConfig{Transport: net, Topics: map[string]int{"T": 1}})
-		two := run(t, pocketmq.ClusterConfig{Transport: net, Topics: map[string]int{"T": 1}})
+		one := rig.Run(t, pocketmq.ClusterConfig{Transport: net, Topics: map[string]int{"T": 1}})
+		two := rig.Run(t, pocketmq.ClusterConfig{Transport: net, Topics: map[string]int{"T": 1}})
 		for i, c := range []*pocketmq.Cluster{one, two} {
-			p := producer(t, c, pocketmq.ProducerConfig{})
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		for i, c := range []*pocketmq.Cluster{one, two} {
-			assert.Equal(t, []string{fmt.Sprint(i)}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
+			assert.Equal(t, []string{fmt.Sprint(i)}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
 			assert.Len(t, c.NameServer(0).Status().Brokers, 1)
 		}
-		stop(t, one)
-		p := producer(t, two, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "x"))
+		rig.Stop(t, one)
+		p := rig.Producer(t, two, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err, "a transport that was given is not closed")
 	})
 }
@@ -412,13 +413,13 @@ func TestAllServersAndClientsShareOneLifecycle(t *testing.T) {
 		"producer": func(t *testing.T, c *pocketmq.Cluster) lifecycle {
 			p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport()})
 			require.NoError(t, err)
-			_, err = p.Send(t.Context(), text("T", "x"))
+			_, err = p.Send(t.Context(), rig.Text("T", "x"))
 			assert.ErrorIs(t, err, pocketmq.ErrNotStarted)
 			return p
 		},
 		"consumer": func(t *testing.T, c *pocketmq.Cluster) lifecycle {
 			co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-				Group: "g", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: all("T"),
+				Group: "g", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: rig.All("T"),
 				Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 			})
 			require.NoError(t, err)
@@ -436,8 +437,8 @@ func TestAllServersAndClientsShareOneLifecycle(t *testing.T) {
 	}
 	for name, newOne := range makers {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 				x := newOne(t, c)
 				ctx, cancel := context.WithCancel(t.Context())
 				cancel()
@@ -476,11 +477,11 @@ func TestAllServersAndClientsShareOneLifecycle(t *testing.T) {
 }
 
 func TestCloseDuringASlowStart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		links(t, c).Delay("*", "*", 10*time.Second)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		rig.Links(t, c).Delay("*", "*", 10*time.Second)
 		co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-			Group: "g", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: all("T"),
+			Group: "g", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: rig.All("T"),
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 		})
 		require.NoError(t, err)
@@ -497,13 +498,13 @@ func TestCloseDuringASlowStart(t *testing.T) {
 			assert.ErrorIs(t, <-started, pocketmq.ErrClosed, name)
 			assert.LessOrEqual(t, time.Since(begin), time.Second, "%s: Close does not wait for the link", name)
 		}
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 	})
 }
 
 func TestClosingAClusterTwiceOrConcurrently(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+	rig.Bubble(t, func(t *testing.T) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
 		require.NoError(t, err)
 		var wg sync.WaitGroup
 		for i := range 8 {
@@ -531,9 +532,9 @@ func TestClosingAClusterTwiceOrConcurrently(t *testing.T) {
 }
 
 func TestCloseIsNilForMembersThatWereKilled(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b"), Dir: t.TempDir()})
-		check(t, c)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b"), Dir: t.TempDir()})
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("a", 0))
 		require.NoError(t, c.Broker("b", 0).Close())
 		require.NoError(t, c.KillNameServer(1))
@@ -542,21 +543,21 @@ func TestCloseIsNilForMembersThatWereKilled(t *testing.T) {
 }
 
 func TestABrokersShutdownLeavesTheRoutesFirst(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}, OnEvent: events.add})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "x"))
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}, OnEvent: events.Add})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Broker("broker-a", 0).Shutdown(t.Context()))
 		synctest.Wait()
-		assert.Empty(t, eventsOf[pocketmq.BrokerExpired](&events), "it unregistered")
+		assert.Empty(t, rig.EventsOf[pocketmq.BrokerExpired](&events), "it unregistered")
 		route, err := c.Admin().Route(t.Context(), "T")
 		require.NoError(t, err)
 		assert.Len(t, route.Queues, 1)
 		for range 4 {
-			res, err := p.Send(t.Context(), text("T", "x"))
+			res, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 			assert.Equal(t, "broker-b", res.Queue.BrokerName)
 		}
@@ -565,12 +566,12 @@ func TestABrokersShutdownLeavesTheRoutesFirst(t *testing.T) {
 
 // Push consumers always have long polls open: a broker that waited for those to end would never shut down.
 func TestABrokersShutdownDoesNotWaitForIdleConsumers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("1")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("1")})
 		synctest.Wait()
-		check(t, c)
+		rig.Check(t, c)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		begin := time.Now()
@@ -581,18 +582,18 @@ func TestABrokersShutdownDoesNotWaitForIdleConsumers(t *testing.T) {
 }
 
 func TestEventsComeInOrderAndAreComplete(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, OnEvent: events.add})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, OnEvent: events.Add})
+		var in rig.Inbox
 		time.Sleep(time.Second)
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("1")})
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("1")})
 		time.Sleep(time.Second)
 		require.NoError(t, co.Close())
 		synctest.Wait()
 		var kinds []string
 		var last time.Time
-		for _, e := range events.all() {
+		for _, e := range events.All() {
 			base := e.Base()
 			assert.False(t, base.Time.Before(last), "in order")
 			last = base.Time
@@ -604,31 +605,31 @@ func TestEventsComeInOrderAndAreComplete(t *testing.T) {
 			"RouteChanged at ns-0", // %RETRY%g
 			"MemberJoined at broker-a/0", "Rebalanced at client", "MemberLeft at broker-a/0",
 		}, kinds)
-		re := eventsOf[pocketmq.Rebalanced](&events)
+		re := rig.EventsOf[pocketmq.Rebalanced](&events)
 		assert.Equal(t, pocketmq.Rebalanced{
 			EventBase: re[0].EventBase, Group: "g", Client: co.ClientID(), Topic: "T",
 			Before: re[0].Before, After: queuesOf(2, "broker-a"), Reason: "start",
 		}, re[0])
 		assert.Empty(t, re[0].Before)
-		left := eventsOf[pocketmq.MemberLeft](&events)
+		left := rig.EventsOf[pocketmq.MemberLeft](&events)
 		assert.Equal(t, "unregistered", left[0].Reason)
 	})
 }
 
 func TestSlowOnEventLosesEventsAndBlocksNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
 		block := make(chan struct{})
 		var once sync.Once
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, OnEvent: func(e pocketmq.Event) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, OnEvent: func(e pocketmq.Event) {
 			once.Do(func() { <-block })
-			events.add(e)
+			events.Add(e)
 		}})
 		var conn protocol.BrokerConn
 		begin := time.Now()
 		for i := range 3000 {
 			if i%1000 == 0 { // one connection may not register so many groups
-				conn = dial(t, c, "broker-a")
+				conn = rig.Dial(t, c, "broker-a")
 			}
 			_, err := conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: fmt.Sprint("c", i/1000), Consumers: []protocol.ConsumerData{{Group: fmt.Sprint("g", i), Model: protocol.Broadcasting}}})
 			require.NoError(t, err)
@@ -641,28 +642,28 @@ func TestSlowOnEventLosesEventsAndBlocksNothing(t *testing.T) {
 		require.NoError(t, err)
 		synctest.Wait()
 		dropped := int64(0)
-		for _, e := range events.all() {
+		for _, e := range events.All() {
 			dropped += e.Base().Dropped
 		}
-		joined := eventsOf[pocketmq.MemberJoined](&events)
+		joined := rig.EventsOf[pocketmq.MemberJoined](&events)
 		assert.Positive(t, dropped)
-		retryTopics := slices.DeleteFunc(eventsOf[pocketmq.RouteChanged](&events), func(e pocketmq.RouteChanged) bool { return !message.IsRetryTopic(e.Topics[0]) })
+		retryTopics := slices.DeleteFunc(rig.EventsOf[pocketmq.RouteChanged](&events), func(e pocketmq.RouteChanged) bool { return !message.IsRetryTopic(e.Topics[0]) })
 		assert.Equal(t, int64(2*3001), dropped+int64(len(joined)+len(retryTopics)), "delivered or counted")
 	})
 }
 
 func TestStatusAndGroupValues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2, "U": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2, "U": 1}})
 		b := c.Broker("broker-a", 0)
 		_, ok := b.Group("g")
 		assert.False(t, ok, "unknown")
-		var in inbox
+		var in rig.Inbox
 		fail := errors.New("fail")
-		co := consumer(t, c, pocketmq.ConsumerConfig{
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
 			Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": {}, "U": pocketmq.Tags("b", "a")}, From: pocketmq.FromFirstOffset,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-				in.put("c", msgs)
+				in.Put("c", msgs)
 				switch string(msgs[0].Body) {
 				case "slow":
 					time.Sleep(10 * time.Minute)
@@ -673,19 +674,19 @@ func TestStatusAndGroupValues(t *testing.T) {
 			},
 		})
 		started := time.Now()
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		for _, m := range []*pocketmq.Message{text("T", "ok"), text("T", "slow"), text("T", "fail")} {
-			_, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), m)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		for _, m := range []*pocketmq.Message{rig.Text("T", "ok"), rig.Text("T", "slow"), rig.Text("T", "fail")} {
+			_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), m)
 			require.NoError(t, err)
 		}
 		// A long poll is not woken by filtered messages, so those are sent first.
 		for _, tag := range []string{"c", "", "a", "b"} {
-			m := text("U", "tagged")
+			m := rig.Text("U", "tagged")
 			m.Tag = tag
 			_, err := p.Send(t.Context(), m)
 			require.NoError(t, err)
 		}
-		_, err := p.Send(t.Context(), text("T", ""))
+		_, err := p.Send(t.Context(), rig.Text("T", ""))
 		require.Error(t, err)
 		time.Sleep(6 * time.Second)
 		synctest.Wait()
@@ -708,11 +709,11 @@ func TestStatusAndGroupValues(t *testing.T) {
 		assert.Equal(t, map[string]string{"T": "*", "U": "a || b"}, m.Subscriptions)
 		assert.Equal(t, started, m.LastHeartbeat)
 		assert.NotEmpty(t, m.Addr)
-		assert.Equal(t, []pocketmq.MessageQueue{queue("T", "broker-a", 0), queue("T", "broker-a", 1), queue("U", "broker-a", 0)}, m.Assigned)
+		assert.Equal(t, []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 1), rig.Queue("U", "broker-a", 0)}, m.Assigned)
 		assert.Equal(t, []pocketmq.QueueLag{
-			{Queue: queue("T", "broker-a", 0), Committed: 1, Max: 3, Lag: 1, Pulled: 1, LastConsumed: time.UnixMilli(started.UnixMilli())},
-			{Queue: queue("T", "broker-a", 1), Committed: 0, Max: 0, Lag: 0},
-			{Queue: queue("U", "broker-a", 0), Committed: 4, Max: 4, Lag: 0, LastConsumed: time.UnixMilli(started.UnixMilli())},
+			{Queue: rig.Queue("T", "broker-a", 0), Committed: 1, Max: 3, Lag: 1, Pulled: 1, LastConsumed: time.UnixMilli(started.UnixMilli())},
+			{Queue: rig.Queue("T", "broker-a", 1), Committed: 0, Max: 0, Lag: 0},
+			{Queue: rig.Queue("U", "broker-a", 0), Committed: 4, Max: 4, Lag: 0, LastConsumed: time.UnixMilli(started.UnixMilli())},
 		}, g.Queues, "what a filter leaves out counts as consumed")
 		g.Members[0].Subscriptions["T"] = "changed" // a snapshot
 		g, _ = b.Group("g")

@@ -14,29 +14,30 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestBrokersThatTheConfigNoLongerNamesAreReported(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir, topics := t.TempDir(), map[string]int{"T": 1}
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: topics, Groups: []pocketmq.BrokerGroup{{Name: "kept", Slaves: 1}, {Name: "old-1"}}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: topics, Groups: []pocketmq.BrokerGroup{{Name: "kept", Slaves: 1}, {Name: "old-1"}}})
 		assert.Zero(t, c.Status())
-		_, err := producer(t, c, pocketmq.ProducerConfig{}).SendTo(t.Context(), queue("T", "old-1", 0), text("T", "x"))
+		_, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).SendTo(t.Context(), rig.Queue("T", "old-1", 0), rig.Text("T", "x"))
 		require.NoError(t, err)
-		stop(t, c)
+		rig.Stop(t, c)
 		require.NoError(t, os.Mkdir(filepath.Join(dir, "notes-1"), 0o750))
 
-		var events eventLog
+		var events rig.EventLog
 		var log bytes.Buffer
-		c = run(t, pocketmq.ClusterConfig{
-			Dir: dir, Topics: topics, Groups: groups("kept"), OnEvent: events.add,
+		c = rig.Run(t, pocketmq.ClusterConfig{
+			Dir: dir, Topics: topics, Groups: groups("kept"), OnEvent: events.Add,
 			Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn})),
 		})
 		synctest.Wait()
 		want := []pocketmq.UnconfiguredBroker{{Group: "kept", ID: 1, Dir: filepath.Join(dir, "kept-1")}, {Group: "old-1", Dir: filepath.Join(dir, "old-1-0")}}
 		assert.Equal(t, want, c.Status().Unconfigured)
 		var found []pocketmq.UnconfiguredBroker
-		for _, e := range eventsOf[pocketmq.UnconfiguredBrokerFound](&events) {
+		for _, e := range rig.EventsOf[pocketmq.UnconfiguredBrokerFound](&events) {
 			found = append(found, e.UnconfiguredBroker)
 		}
 		assert.Equal(t, want, found)
@@ -44,7 +45,7 @@ func TestBrokersThatTheConfigNoLongerNamesAreReported(t *testing.T) {
 
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "old-1"}))
 		assert.Equal(t, want[:1], c.Status().Unconfigured)
-		assert.Equal(t, []string{"x"}, bodiesOf(queueContent(t, c, queue("T", "old-1", 0))))
+		assert.Equal(t, []string{"x"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "old-1", 0))))
 	})
 }
 
@@ -74,20 +75,20 @@ func TestOnlyALeftoverDirectoryThatMayHoldUnconsumedMessagesCausesAWarning(t *te
 			r.receive("T")
 		}},
 		"consumed lite topics": {then: func(r *retentionRig) {
-			require.NoError(r.t, second(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "noise", LiteTopic: "name", Body: []byte("x")})))
-			r.consume(pocketmq.ConsumerConfig{Group: "lite", LiteTopics: true, Subscriptions: all("noise")})
+			require.NoError(r.t, rig.ErrorOf(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "noise", LiteTopic: "name", Body: []byte("x")})))
+			r.consume(pocketmq.ConsumerConfig{Group: "lite", LiteTopics: true, Subscriptions: rig.All("noise")})
 		}},
 		"consumed with a slave":  {config: func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 }},
-		"consumed with failover": {config: withFailover},
+		"consumed with failover": {config: rig.WithFailover},
 		"a backlog":              {then: sending(pocketmq.Message{}), warns: true},
 		"another subscription":   {config: declaring("other"), warns: true},
 		"no subscription":        {then: func(r *retentionRig) { r.noise(1) }, warns: true},
 		"a timer":                {then: sending(pocketmq.Message{Delay: time.Hour}), warns: true},
 		"a delay level":          {then: sending(pocketmq.Message{DelayLevel: 9}), warns: true},
 		"a transaction":          {then: func(r *retentionRig) { r.openTransaction("x") }, warns: true},
-		"a retry":                {then: handling(pocketmq.ConsumerConfig{}, errTrial), warns: true},
-		"a POP retry":            {then: handling(pocketmq.ConsumerConfig{Pop: true}, errTrial), warns: true},
-		"a dead letter":          {then: handling(pocketmq.ConsumerConfig{}, pocketmq.DeadLetter(errTrial)), warns: true},
+		"a retry":                {then: handling(pocketmq.ConsumerConfig{}, rig.ErrTrial), warns: true},
+		"a POP retry":            {then: handling(pocketmq.ConsumerConfig{Pop: true}, rig.ErrTrial), warns: true},
+		"a dead letter":          {then: handling(pocketmq.ConsumerConfig{}, pocketmq.DeadLetter(rig.ErrTrial)), warns: true},
 		"a table": {config: func(cfg *pocketmq.ClusterConfig) { cfg.CompactedTopics = map[string]int{"KV": 1} }, warns: true, then: func(r *retentionRig) {
 			r.send("KV", 0, 1, 0)
 			r.receive("KV")
@@ -97,13 +98,13 @@ func TestOnlyALeftoverDirectoryThatMayHoldUnconsumedMessagesCausesAWarning(t *te
 			require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
 			require.NoError(r.t, r.c.Kill("broker-a", 0))
 		}},
-		"a backlog at a later master": {config: withFailover, warns: true, then: func(r *retentionRig) {
+		"a backlog at a later master": {config: rig.WithFailover, warns: true, then: func(r *retentionRig) {
 			require.NoError(r.t, r.c.Master("broker-a").Close())
 			time.Sleep(time.Minute)
 			r.sendMessage(pocketmq.Message{}, "x")
 		}},
 	}
-	eachInBubble(t, cases, func(t *testing.T, tc leftover) {
+	rig.EachInBubble(t, cases, func(t *testing.T, tc leftover) {
 		for _, durable := range []bool{false, true} {
 			dir := t.TempDir()
 			r := newRetentionRig(t, pocketmq.BrokerConfig{}, func(cfg *pocketmq.ClusterConfig) {
@@ -113,17 +114,17 @@ func TestOnlyALeftoverDirectoryThatMayHoldUnconsumedMessagesCausesAWarning(t *te
 				}
 			})
 			r.send("T", 0, 1, 0)
-			require.Equal(t, numbers(1), r.receive("T"))
+			require.Equal(t, rig.Numbers(1), r.receive("T"))
 			if tc.then != nil {
 				tc.then(r)
 			}
-			stop(t, r.c)
-			c := run(t, expiringGroups(dir, durable, "renamed"))
+			rig.Stop(t, r.c)
+			c := rig.Run(t, expiringGroups(dir, durable, "renamed"))
 			require.NoError(t, c.Backup(t.Context(), t.TempDir()))
 			assert.NotEmpty(t, c.Status().Unconfigured)
 			assert.Equal(t, tc.warns, len(risksAbout(c, "not served")) > 0, "Durable: %v", durable)
 			assert.Equal(t, tc.warns, len(risksAbout(c, "backup omits")) > 0, "Durable: %v", durable)
-			stop(t, c)
+			rig.Stop(t, c)
 		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // Everything here runs with RocketMQ's intervals, in virtual time, and is
@@ -22,29 +23,29 @@ import (
 
 func TestStartAndCloseTakeNoVirtualTime(t *testing.T) {
 	t.Parallel()
-	ofMemory(t, "connections have timers of a millisecond")
+	rig.SkipUnlessMemory(t, "connections have timers of a millisecond")
 	for name, dir := range map[string]bool{"throwaway": false, "real directory": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				begin := time.Now()
 				cfg := pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b", "c"), Topics: map[string]int{"T": 4}}
 				if dir {
 					cfg.Dir = t.TempDir()
 				}
-				c, err := startCluster(t.Context(), t, cfg)
+				c, err := rig.StartCluster(t.Context(), t, cfg)
 				require.NoError(t, err)
 				assert.Zero(t, time.Since(begin), "StartCluster")
 
-				var in inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				var in rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				for range 24 {
-					_, err := p.Send(t.Context(), text("T", "x"))
+					_, err := p.Send(t.Context(), rig.Text("T", "x"))
 					require.NoError(t, err)
 				}
 				synctest.Wait()
-				assert.Len(t, in.arrivals(), 24, "consumed in the instant of sending")
-				check(t, c)
+				assert.Len(t, in.Arrivals(), 24, "consumed in the instant of sending")
+				rig.Check(t, c)
 				require.NoError(t, c.Close())
 				assert.Zero(t, time.Since(begin), "all of it")
 			})
@@ -60,20 +61,20 @@ func TestTwoBubblesInOneTestBinary(t *testing.T) {
 	}
 	for range 2 { // pools that outlive the first bubble would break the second
 		synctest.Test(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-			var in inbox
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+			var in rig.Inbox
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
 			var want []string
 			for kind, body := range bodies {
-				p := producer(t, c, pocketmq.ProducerConfig{Compression: kind})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Compression: kind})
 				for range 4 {
-					_, err := p.Send(t.Context(), text("T", "%s", body))
+					_, err := p.Send(t.Context(), rig.Text("T", "%s", body))
 					require.NoError(t, err)
 					want = append(want, body)
 				}
 			}
 			time.Sleep(time.Minute)
-			assert.ElementsMatch(t, want, in.bodies())
+			assert.ElementsMatch(t, want, in.Bodies())
 		})
 	}
 }
@@ -90,23 +91,23 @@ func TestUnresponsiveBrokerExpiresAtTheFirstScanLaterThan120s(t *testing.T) {
 		"a scan at exactly 120 s": {pocketmq.Timings{BrokerScanDelay: 10 * time.Second}, 160 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var events eventLog
+			rig.Bubble(t, func(t *testing.T) {
+				var events rig.EventLog
 				start := time.Now()
-				c := run(t, pocketmq.ClusterConfig{
-					NameServers: 2, Topics: map[string]int{"T": 1}, Timings: tc.timings, OnEvent: events.add,
+				c := rig.Run(t, pocketmq.ClusterConfig{
+					NameServers: 2, Topics: map[string]int{"T": 1}, Timings: tc.timings, OnEvent: events.Add,
 				})
-				sleepUntil(start.Add(45 * time.Second))
-				links(t, c).Drop("broker-a/0", "ns-0")
+				rig.SleepUntil(start.Add(45 * time.Second))
+				rig.Links(t, c).Drop("broker-a/0", "ns-0")
 
-				sleepUntil(start.Add(tc.want - 1))
+				rig.SleepUntil(start.Add(tc.want - 1))
 				assert.Len(t, c.NameServer(0).Status().Brokers, 1, "just before the scan")
-				assert.Empty(t, eventsOf[pocketmq.BrokerExpired](&events))
+				assert.Empty(t, rig.EventsOf[pocketmq.BrokerExpired](&events))
 
-				sleepUntil(start.Add(tc.want))
+				rig.SleepUntil(start.Add(tc.want))
 				assert.Empty(t, c.NameServer(0).Status().Brokers)
 				assert.Len(t, c.NameServer(1).Status().Brokers, 1, "the other name server still hears the broker")
-				gone := eventsOf[pocketmq.BrokerExpired](&events)
+				gone := rig.EventsOf[pocketmq.BrokerExpired](&events)
 				require.Len(t, gone, 1)
 				assert.Equal(t, pocketmq.BrokerExpired{
 					EventBase: pocketmq.EventBase{Time: start.Add(tc.want), Node: "ns-0"},
@@ -118,14 +119,14 @@ func TestUnresponsiveBrokerExpiresAtTheFirstScanLaterThan120s(t *testing.T) {
 				assert.ErrorIs(t, err, pocketmq.ErrNoRoute)
 
 				// It is back with its next registration.
-				links(t, c).HealAll()
-				sleepUntil(start.Add(180*time.Second - 1))
+				rig.Links(t, c).HealAll()
+				rig.SleepUntil(start.Add(180*time.Second - 1))
 				_, err = admin.Route(t.Context(), "T")
 				assert.ErrorIs(t, err, pocketmq.ErrNoRoute)
-				sleepUntil(start.Add(180 * time.Second))
+				rig.SleepUntil(start.Add(180 * time.Second))
 				_, err = admin.Route(t.Context(), "T")
 				assert.NoError(t, err)
-				back := eventsOf[pocketmq.BrokerRegistered](&events)
+				back := rig.EventsOf[pocketmq.BrokerRegistered](&events)
 				assert.Equal(t, start.Add(180*time.Second), back[len(back)-1].Time)
 			})
 		})
@@ -143,42 +144,42 @@ func newAdmin(t testing.TB, c *pocketmq.Cluster, nameServers ...string) *pocketm
 }
 
 func TestBrokerWhoseConnectionBreaksIsDroppedAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
 		start := time.Now()
-		c := run(t, pocketmq.ClusterConfig{OnEvent: events.add})
-		sleepUntil(start.Add(45 * time.Second))
-		links(t, c).Cut("broker-a/0", "ns-0")
+		c := rig.Run(t, pocketmq.ClusterConfig{OnEvent: events.Add})
+		rig.SleepUntil(start.Add(45 * time.Second))
+		rig.Links(t, c).Cut("broker-a/0", "ns-0")
 		synctest.Wait()
-		gone := eventsOf[pocketmq.BrokerExpired](&events)
+		gone := rig.EventsOf[pocketmq.BrokerExpired](&events)
 		require.Len(t, gone, 1)
 		assert.Equal(t, start.Add(45*time.Second), gone[0].Time)
 		assert.Equal(t, "connection closed", gone[0].Reason)
 
-		links(t, c).HealAll()
-		sleepUntil(start.Add(45*time.Second + 250*time.Millisecond))
+		rig.Links(t, c).HealAll()
+		rig.SleepUntil(start.Add(45*time.Second + 250*time.Millisecond))
 		assert.Len(t, c.NameServer(0).Status().Brokers, 1, "the next dial")
 	})
 }
 
 func TestUnresponsiveMemberLeavesAtTheFirstScanLaterThan120s(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
 		start := time.Now()
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.add})
-		var in inbox
-		sleepUntil(start.Add(3 * time.Second))
-		silent := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("silent"), CloseTimeout: time.Second})
-		other := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("other")})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.Add})
+		var in rig.Inbox
+		rig.SleepUntil(start.Add(3 * time.Second))
+		silent := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("silent"), CloseTimeout: time.Second})
+		other := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("other")})
 		synctest.Wait()
 		require.Len(t, other.Assignment(), 2)
 
-		sleepUntil(start.Add(45 * time.Second))
-		links(t, c).Drop(silent.ClientID(), "broker-a/0")
+		rig.SleepUntil(start.Add(45 * time.Second))
+		rig.Links(t, c).Drop(silent.ClientID(), "broker-a/0")
 		// Its last heartbeat is that of second 33; the broker scans at 10, 20, ...
 		// 150, 160.
 		left := start.Add(160 * time.Second)
-		sleepUntil(left.Add(-1))
+		rig.SleepUntil(left.Add(-1))
 		assert.Len(t, other.Assignment(), 2)
 		g, ok := c.Broker("broker-a", 0).Group("g")
 		require.True(t, ok)
@@ -188,18 +189,18 @@ func TestUnresponsiveMemberLeavesAtTheFirstScanLaterThan120s(t *testing.T) {
 			}
 		}
 		assert.Len(t, g.Members, 2)
-		assert.Empty(t, eventsOf[pocketmq.MemberLeft](&events))
+		assert.Empty(t, rig.EventsOf[pocketmq.MemberLeft](&events))
 
-		sleepUntil(left)
+		rig.SleepUntil(left)
 		assert.Equal(t, []pocketmq.MemberLeft{{
 			EventBase: pocketmq.EventBase{Time: left, Node: "broker-a/0"},
 			Group:     "g", Client: silent.ClientID(), Reason: "silent",
-		}}, eventsOf[pocketmq.MemberLeft](&events))
+		}}, rig.EventsOf[pocketmq.MemberLeft](&events))
 		assert.Len(t, other.Assignment(), 4, "the other one takes over in the same instant")
-		re := eventsOf[pocketmq.Rebalanced](&events)
+		re := rig.EventsOf[pocketmq.Rebalanced](&events)
 		assert.Equal(t, left, re[len(re)-1].Time)
 		assert.Equal(t, "members changed", re[len(re)-1].Reason)
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 	})
 }
 
@@ -211,7 +212,7 @@ func TestRebalanceInTheInstantAMemberJoinsOrLeaves(t *testing.T) {
 			return co.Shutdown(context.Background())
 		},
 		"connection lost": func(t *testing.T, c *pocketmq.Cluster, co *pocketmq.Consumer) error {
-			n := links(t, c)
+			n := rig.Links(t, c)
 			n.Cut(co.ClientID(), "broker-a/0")
 			t.Cleanup(n.HealAll)
 			return nil
@@ -219,16 +220,16 @@ func TestRebalanceInTheInstantAMemberJoinsOrLeaves(t *testing.T) {
 	}
 	for name, leave := range leave {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var events eventLog
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.add})
-				var in inbox
-				first := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("1")})
+			rig.Bubble(t, func(t *testing.T) {
+				var events rig.EventLog
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.Add})
+				var in rig.Inbox
+				first := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("1")})
 				assert.Len(t, first.Assignment(), 4, "Start means consuming")
 				time.Sleep(7 * time.Second)
 
 				joined := time.Now()
-				second := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("2")})
+				second := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("2")})
 				assert.Len(t, second.Assignment(), 2, "Start means consuming")
 				synctest.Wait()
 				assert.Len(t, first.Assignment(), 2)
@@ -242,13 +243,13 @@ func TestRebalanceInTheInstantAMemberJoinsOrLeaves(t *testing.T) {
 				assert.Equal(t, left, time.Now())
 
 				var times []time.Time
-				for _, e := range eventsOf[pocketmq.Rebalanced](&events) {
+				for _, e := range rig.EventsOf[pocketmq.Rebalanced](&events) {
 					if e.Client == first.ClientID() {
 						times = append(times, e.Time)
 					}
 				}
 				assert.Equal(t, []time.Time{joined.Add(-7 * time.Second), joined, left}, times)
-				joins, leaves := eventsOf[pocketmq.MemberJoined](&events), eventsOf[pocketmq.MemberLeft](&events)
+				joins, leaves := rig.EventsOf[pocketmq.MemberJoined](&events), rig.EventsOf[pocketmq.MemberLeft](&events)
 				assert.Len(t, joins, 2)
 				require.Len(t, leaves, 1)
 				assert.Equal(t, left, leaves[0].Time)
@@ -259,26 +260,26 @@ func TestRebalanceInTheInstantAMemberJoinsOrLeaves(t *testing.T) {
 }
 
 func TestLostNotificationIsRepairedAtTheNextRebalanceTick(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.add})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.Add})
+		var in rig.Inbox
 		time.Sleep(3 * time.Second)
 		start := time.Now()
-		first := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("1")})
+		first := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("1")})
 
-		sleepUntil(start.Add(5 * time.Second))
-		links(t, c).CutOneWay("broker-a/0", first.ClientID())
-		second := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("2")})
+		rig.SleepUntil(start.Add(5 * time.Second))
+		rig.Links(t, c).CutOneWay("broker-a/0", first.ClientID())
+		second := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("2")})
 		synctest.Wait()
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 		assert.Len(t, second.Assignment(), 2)
 
-		sleepUntil(start.Add(20*time.Second - 1))
+		rig.SleepUntil(start.Add(20*time.Second - 1))
 		assert.Len(t, first.Assignment(), 4, "it has not heard of the other one")
-		sleepUntil(start.Add(20 * time.Second))
+		rig.SleepUntil(start.Add(20 * time.Second))
 		assert.Len(t, first.Assignment(), 2)
-		re := eventsOf[pocketmq.Rebalanced](&events)
+		re := rig.EventsOf[pocketmq.Rebalanced](&events)
 		last := re[len(re)-1]
 		assert.Equal(t, start.Add(20*time.Second), last.Time)
 		assert.Equal(t, first.ClientID(), last.Client)
@@ -289,68 +290,60 @@ func TestLostNotificationIsRepairedAtTheNextRebalanceTick(t *testing.T) {
 }
 
 func TestRouteChangeIsSeenAtTheNextRouteRefresh(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.add})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.Add})
 		time.Sleep(3 * time.Second)
 		start := time.Now()
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("1")})
-		sleepUntil(start.Add(11 * time.Second))
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("1")})
+		rig.SleepUntil(start.Add(11 * time.Second))
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 8}))
 		assert.Equal(t, start.Add(11*time.Second), time.Now(), "creating takes no time")
 
-		sleepUntil(start.Add(30*time.Second - 1))
+		rig.SleepUntil(start.Add(30*time.Second - 1))
 		assert.Len(t, co.Assignment(), 4)
-		sleepUntil(start.Add(30 * time.Second))
+		rig.SleepUntil(start.Add(30 * time.Second))
 		assert.Len(t, co.Assignment(), 8, "in the instant of the refresh")
-		re := eventsOf[pocketmq.Rebalanced](&events)
+		re := rig.EventsOf[pocketmq.Rebalanced](&events)
 		assert.Equal(t, start.Add(30*time.Second), re[len(re)-1].Time)
 		assert.Equal(t, "route changed", re[len(re)-1].Reason)
 	})
 }
 
 func TestTopicThatComesLaterIsConsumedWithinRouteRetry(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
+		var in rig.Inbox
 		start := time.Now()
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("later"), Handler: in.handler("1")})
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("later"), Handler: in.Handler("1")})
 		assert.Equal(t, start, time.Now(), "a topic without a route does not delay Start")
-		sleepUntil(start.Add(1500 * time.Millisecond))
+		rig.SleepUntil(start.Add(1500 * time.Millisecond))
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "later", ReadQueues: 2}))
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for range 4 {
-			_, err := p.Send(t.Context(), text("later", "x"))
+			_, err := p.Send(t.Context(), rig.Text("later", "x"))
 			require.NoError(t, err)
 		}
-		sleepUntil(start.Add(2 * time.Second))
+		rig.SleepUntil(start.Add(2 * time.Second))
 		assert.Len(t, co.Assignment(), 2)
-		assert.Len(t, in.arrivals(), 4, "what was sent before it was seen is not skipped")
-	})
-}
-
-// pull requests messages of T's queue 0 with a suspend of 15 s.
-func pull(ctx context.Context, conn protocol.BrokerConn, offset int64, tags string) (*protocol.PullMessageResponse, error) {
-	return conn.PullMessage(ctx, &protocol.PullMessageRequest{
-		Group: "probe", Topic: "T", QueueID: 0, Offset: offset, MaxMessages: 32,
-		Suspend: 15 * time.Second, HasExpression: true, Expression: tags,
+		assert.Len(t, in.Arrivals(), 4, "what was sent before it was seen is not skipped")
 	})
 }
 
 func TestPullOnAnEmptyQueueReturnsAfterExactly15s(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		start := time.Now()
 		done := make(chan *protocol.PullMessageResponse, 1)
 		go func() {
-			resp, err := pull(context.Background(), conn, 0, "*")
+			resp, err := rig.LongPoll(context.Background(), conn, 0, "*")
 			assert.NoError(t, err)
 			assert.Equal(t, 15*time.Second, time.Since(start))
 			done <- resp
 		}()
-		sleepUntil(start.Add(14 * time.Second))
+		rig.SleepUntil(start.Add(14 * time.Second))
 		assert.Equal(t, 1, c.Broker("broker-a", 0).Status().HeldPulls)
 		resp := <-done
 		assert.Equal(t, protocol.PullNotFound, resp.Code)
@@ -361,15 +354,15 @@ func TestPullOnAnEmptyQueueReturnsAfterExactly15s(t *testing.T) {
 }
 
 func TestMessageWakesALongPollAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		start := time.Now()
 		for i := range 3 { // at 4 s, 8 s and 12 s
 			woken := make(chan time.Time, 1)
 			go func() {
-				resp, err := pull(context.Background(), conn, int64(i), "*")
+				resp, err := rig.LongPoll(context.Background(), conn, int64(i), "*")
 				assert.NoError(t, err)
 				assert.Equal(t, protocol.Success, resp.Code)
 				assert.Len(t, resp.Records, 1)
@@ -377,8 +370,8 @@ func TestMessageWakesALongPollAtOnce(t *testing.T) {
 				woken <- time.Now()
 			}()
 			sent := start.Add(time.Duration(i+1) * 4 * time.Second)
-			sleepUntil(sent)
-			_, err := p.Send(t.Context(), text("T", "x"))
+			rig.SleepUntil(sent)
+			_, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 			assert.Equal(t, sent, <-woken)
 		}
@@ -386,14 +379,14 @@ func TestMessageWakesALongPollAtOnce(t *testing.T) {
 }
 
 func TestLongPollIsNotWokenByAnotherTag(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		start := time.Now()
 		done := make(chan *protocol.PullMessageResponse, 1)
 		go func() {
-			resp, err := pull(context.Background(), conn, 0, "A")
+			resp, err := rig.LongPoll(context.Background(), conn, 0, "A")
 			assert.NoError(t, err)
 			assert.Equal(t, 7*time.Second, time.Since(start), "only the matching message ends it")
 			done <- resp
@@ -401,7 +394,7 @@ func TestLongPollIsNotWokenByAnotherTag(t *testing.T) {
 		for at, tag := range map[time.Duration]string{4 * time.Second: "B", 7 * time.Second: "A"} {
 			go func() {
 				time.Sleep(at)
-				m := text("T", "%s", tag)
+				m := rig.Text("T", "%s", tag)
 				m.Tag = tag
 				_, err := p.Send(context.Background(), m)
 				assert.NoError(t, err)
@@ -417,9 +410,9 @@ func TestLongPollIsNotWokenByAnotherTag(t *testing.T) {
 }
 
 func TestOffsetsReachTheBrokerAndTheDiskAtTheirTicks(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		begin := time.Now()
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
 		broker := c.Broker("broker-a", 0)
 		file := filepath.Join(broker.Dir(), "config", "consumerOffset.json")
 		onDisk := func() string {
@@ -437,59 +430,59 @@ func TestOffsetsReachTheBrokerAndTheDiskAtTheirTicks(t *testing.T) {
 			assert.Equal(t, g.Queues[0].Max-max(g.Queues[0].Committed, 0), g.Queues[0].Lag)
 			return g.Queues[0].Committed
 		}
-		sleepUntil(begin.Add(2 * time.Second))
-		consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "billing", Subscriptions: all("T"),
+		rig.SleepUntil(begin.Add(2 * time.Second))
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "billing", Subscriptions: rig.All("T"),
 			Handler: func(context.Context, []*pocketmq.MessageExt) error {
 				time.Sleep(100 * time.Millisecond) // the next pull is in flight before anything can be committed
 				return nil
 			},
 		})
 		start := time.Now()
-		_, err := dial(t, c, "broker-a").UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "billing", Topic: "T"})
+		_, err := rig.Dial(t, c, "broker-a").UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "billing", Topic: "T"})
 		require.NoError(t, err)
 		assert.Contains(t, onDisk(), `"T@billing":{"0":0}`, "a first commit is saved at once")
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err = p.SendBatch(t.Context(), []*pocketmq.Message{text("T", "0"), text("T", "1"), text("T", "2")})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err = p.SendBatch(t.Context(), []*pocketmq.Message{rig.Text("T", "0"), rig.Text("T", "1"), rig.Text("T", "2")})
 		require.NoError(t, err)
 
-		sleepUntil(start.Add(5*time.Second - 1))
+		rig.SleepUntil(start.Add(5*time.Second - 1))
 		assert.Equal(t, int64(0), committed(), "consumed, but not committed yet")
-		sleepUntil(start.Add(5 * time.Second))
+		rig.SleepUntil(start.Add(5 * time.Second))
 		assert.Equal(t, int64(3), committed(), "5 s after the consumer's start")
 
-		sleepUntil(begin.Add(10*time.Second - 1))
+		rig.SleepUntil(begin.Add(10*time.Second - 1))
 		assert.Contains(t, onDisk(), `"T@billing":{"0":0}`)
-		sleepUntil(begin.Add(10 * time.Second))
+		rig.SleepUntil(begin.Add(10 * time.Second))
 		assert.Contains(t, onDisk(), `"T@billing":{"0":3}`, "the broker's next tick of 5 s")
 	})
 }
 
 func TestOffsetIsCommittedByPullsAndByClose(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{OffsetPersist: time.Hour}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{OffsetPersist: time.Hour}})
 		committed := func() int64 {
 			g, ok := c.Broker("broker-a", 0).Group("g")
 			require.True(t, ok)
 			return g.Queues[0].Committed
 		}
-		co := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"),
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"),
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { time.Sleep(time.Second); return nil },
 		})
 		start := time.Now()
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func() {
-			_, err := p.Send(t.Context(), text("T", "x"))
+			_, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 		}
 		send() // ends the long poll; the next one leaves with nothing to commit
-		sleepUntil(start.Add(15*time.Second - 1))
+		rig.SleepUntil(start.Add(15*time.Second - 1))
 		assert.Equal(t, int64(-1), committed())
-		sleepUntil(start.Add(15 * time.Second)) // that one returns, the one after it carries the commit
+		rig.SleepUntil(start.Add(15 * time.Second)) // that one returns, the one after it carries the commit
 		assert.Equal(t, int64(1), committed())
 		send()
-		sleepUntil(start.Add(17 * time.Second))
+		rig.SleepUntil(start.Add(17 * time.Second))
 		assert.Equal(t, int64(1), committed())
 		require.NoError(t, co.Close())
 		assert.Equal(t, int64(2), committed())
@@ -497,19 +490,19 @@ func TestOffsetIsCommittedByPullsAndByClose(t *testing.T) {
 }
 
 func TestAsyncFlushSyncsWithinFlushInterval(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
 		b := c.Broker("broker-a", 0)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		time.Sleep(10*time.Second + 123*time.Millisecond)
 		for range 3 {
 			sent := time.Now()
-			_, err := p.Send(t.Context(), text("T", "x"))
+			_, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 			assert.Equal(t, sent, time.Now(), "acknowledged after the write")
 			st := b.Status()
 			assert.Equal(t, st.SyncedPosition+1, st.WrittenPosition)
-			sleepUntil(sent.Add(500 * time.Millisecond))
+			rig.SleepUntil(sent.Add(500 * time.Millisecond))
 			st = b.Status()
 			assert.Equal(t, st.WrittenPosition, st.SyncedPosition)
 		}
@@ -517,23 +510,23 @@ func TestAsyncFlushSyncsWithinFlushInterval(t *testing.T) {
 }
 
 func TestSyncFlushAcknowledgesWhatIsSynced(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Topics: map[string]int{"T": 1}, Dir: t.TempDir(),
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush}}},
 		})
 		b := c.Broker("broker-a", 0)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 5 {
 			begin := time.Now()
-			res, err := p.Send(t.Context(), text("T", "x"))
+			res, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 			assert.Equal(t, pocketmq.SendOK, res.Status)
 			assert.Equal(t, int64(i+1), b.Status().SyncedPosition)
 			assert.Equal(t, begin, time.Now(), "a flush takes no virtual time")
 		}
 		// WAIT=false: acknowledged after the write.
-		m := text("T", "x")
+		m := rig.Text("T", "x")
 		m.NoWait = true
 		_, err := p.Send(t.Context(), m)
 		require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // TestCompactionHistories updates and deletes keys of two queues under kills, power loss,
@@ -50,11 +51,11 @@ func newCompactionHistory(t *testing.T, rec *testenv.Run) *compactionHistory {
 	if h.failover = h.members == 3; h.failover {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
-	h.c = run(t, pocketmq.ClusterConfig{
-		Logger: rec.Logger(), Dir: t.TempDir(), CompactedTopics: map[string]int{"T": 2}, Groups: pair(int(h.members-1), cfg),
+	h.c = rig.Run(t, pocketmq.ClusterConfig{
+		Logger: rec.Logger(), Dir: t.TempDir(), CompactedTopics: map[string]int{"T": 2}, Groups: rig.Pair(int(h.members-1), cfg),
 		Timings: pocketmq.Timings{Compaction: 7 * time.Second},
 	})
-	h.p = producer(t, h.c, pocketmq.ProducerConfig{Retries: -1})
+	h.p = rig.Producer(t, h.c, pocketmq.ProducerConfig{Retries: -1})
 	return h
 }
 
@@ -97,7 +98,7 @@ func (h *compactionHistory) update(rng *rand.Rand, id int, number int32) {
 	if h.light {
 		m.LightQueues = []string{lightQueueOf(id)}
 	}
-	if res, err := h.p.SendTo(h.t.Context(), queue("T", "broker-a", id), m); err == nil {
+	if res, err := h.p.SendTo(h.t.Context(), rig.Queue("T", "broker-a", id), m); err == nil {
 		u.offset = res.QueueOffset
 		h.possible[id][key] = slices.DeleteFunc(h.possible[id][key], func(u keyUpdate) bool { return u.offset >= 0 })
 	}
@@ -140,7 +141,7 @@ func latestByKey(content []*pocketmq.MessageExt) map[string]*pocketmq.MessageExt
 func (h *compactionHistory) checkMaps() (contents [][]*pocketmq.MessageExt) {
 	t := h.t
 	for b := range h.c.Brokers() {
-		conn := dialMember(t, h.c, "broker-a", b.ID())
+		conn := rig.DialMember(t, h.c, "broker-a", b.ID())
 		for id, possible := range h.possible {
 			content := readCompacted(t, conn, id)
 			contents = append(contents, content)

@@ -20,13 +20,14 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // compactedCluster has a compacted topic T and an ordinary topic filler, of one queue each.
 func compactedCluster(t *testing.T, cfg pocketmq.ClusterConfig, slaves int, broker pocketmq.BrokerConfig) *pocketmq.Cluster {
 	broker.CommitLogFileSize = 4 << 10
-	cfg.CompactedTopics, cfg.Topics, cfg.Groups = map[string]int{"T": 1}, map[string]int{"filler": 1}, pair(slaves, broker)
-	return run(t, cfg)
+	cfg.CompactedTopics, cfg.Topics, cfg.Groups = map[string]int{"T": 1}, map[string]int{"filler": 1}, rig.Pair(slaves, broker)
+	return rig.Run(t, cfg)
 }
 
 // keyedMessage turns "key=value" into a message to T whose tag is its key. "key=" is a tombstone.
@@ -37,7 +38,7 @@ func keyedMessage(pair string) *pocketmq.Message {
 
 func sendUpdates(t *testing.T, c *pocketmq.Cluster, pairs ...string) (last *pocketmq.SendResult) {
 	t.Helper()
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	for _, pair := range pairs {
 		var err error
 		last, err = p.Send(t.Context(), keyedMessage(pair))
@@ -51,9 +52,9 @@ func describeUpdate(m *pocketmq.MessageExt) string {
 	return fmt.Sprintf("%d:%s=%s", m.QueueOffset, m.Property(message.PropKeys), m.Body)
 }
 
-func updatesIn(in *inbox) (list []string) {
-	for _, a := range in.arrivals() {
-		list = append(list, describeUpdate(a.msg))
+func updatesIn(in *rig.Inbox) (list []string) {
+	for _, a := range in.Arrivals() {
+		list = append(list, describeUpdate(a.Msg))
 	}
 	return list
 }
@@ -82,15 +83,15 @@ func readCompacted(t testing.TB, conn protocol.BrokerConn, queueID int) (list []
 // updatesAt returns T at a member as "offset:key=value".
 func updatesAt(t *testing.T, c *pocketmq.Cluster, id int64) (list []string) {
 	t.Helper()
-	for _, m := range readCompacted(t, dialMember(t, c, "broker-a", id), 0) {
+	for _, m := range readCompacted(t, rig.DialMember(t, c, "broker-a", id), 0) {
 		list = append(list, describeUpdate(m))
 	}
 	return list
 }
 
 func TestConsumersOfACompactedTopicGetTheLatestMessages(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over})
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Compacted: true}))
 		sendUpdates(t, c, "a=1", "b=1", "a=2", "c=1", "b=", "c=2")
 		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
@@ -104,12 +105,12 @@ func TestConsumersOfACompactedTopicGetTheLatestMessages(t *testing.T) {
 			{pocketmq.Tags("c"), []string{"5:c=2", "6:c=3"}},
 			{pocketmq.SQL("TAGS <> 'c'"), []string{"2:a=2", "4:b="}},
 		} {
-			in, group := new(inbox), fmt.Sprint("g", i)
-			consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: map[string]pocketmq.Filter{"T": test.filter}, From: pocketmq.FromFirstOffset, Orderly: true, Handler: in.handler("c")})
+			in, group := new(rig.Inbox), fmt.Sprint("g", i)
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: map[string]pocketmq.Filter{"T": test.filter}, From: pocketmq.FromFirstOffset, Orderly: true, Handler: in.Handler("c")})
 			time.Sleep(30 * time.Second)
 			assert.Equal(t, test.want, updatesIn(in))
-			for _, a := range in.arrivals() {
-				assert.Equal(t, a.msg.Tag == "b", a.msg.Tombstone)
+			for _, a := range in.Arrivals() {
+				assert.Equal(t, a.Msg.Tag == "b", a.Msg.Tombstone)
 			}
 			lag, err := c.Admin().Lag(t.Context(), group)
 			require.NoError(t, err)
@@ -121,13 +122,13 @@ func TestConsumersOfACompactedTopicGetTheLatestMessages(t *testing.T) {
 }
 
 func TestACompactedTopicRefusesAMessageWithoutAKey(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "keyless"))
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "keyless"))
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 		assert.ErrorContains(t, err, "Message.Keys")
-		_, err = p.SendBatch(t.Context(), []*pocketmq.Message{keyedMessage("a=1"), text("T", "keyless")})
+		_, err = p.SendBatch(t.Context(), []*pocketmq.Message{keyedMessage("a=1"), rig.Text("T", "keyless")})
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 		assert.Empty(t, updatesAt(t, c, 0))
 
@@ -139,9 +140,9 @@ func TestACompactedTopicRefusesAMessageWithoutAKey(t *testing.T) {
 }
 
 func TestAnEmptyMessageOfABatchIsATombstone(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{})
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		_, err := conn.SendMessage(t.Context(), &protocol.SendMessageRequest{Topic: "T", Batch: true, Body: message.AppendBatch(nil, 0, nil, []byte("KEYS\x01a\x02"))})
 		require.NoError(t, err)
 		assert.True(t, readCompacted(t, conn, 0)[0].Tombstone)
@@ -149,17 +150,17 @@ func TestAnEmptyMessageOfABatchIsATombstone(t *testing.T) {
 }
 
 func TestConfiguredCompactedTopicsAreChecked(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		one := map[string]int{"T": 1}
 		for _, cfg := range []pocketmq.ClusterConfig{
 			{Topics: one, CompactedTopics: one}, {CompactedTopics: map[string]int{"T": 0}}, {CompactedTopics: map[string]int{"%RETRY%g": 1}},
-			{Groups: pair(0, pocketmq.BrokerConfig{TombstoneRetention: -1})},
+			{Groups: rig.Pair(0, pocketmq.BrokerConfig{TombstoneRetention: -1})},
 		} {
 			_, err := pocketmq.StartCluster(t.Context(), cfg)
 			assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 		}
 		dir := t.TempDir()
-		stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Topics: one}))
+		rig.Stop(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: one}))
 		_, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Dir: dir, CompactedTopics: one})
 		assert.ErrorContains(t, err, "exists and is not compacted")
 	})
@@ -169,14 +170,14 @@ func TestTheLatestMessagesOutliveRetention(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]pocketmq.BrokerConfig{"age": {Retention: time.Minute}, "size": {RetentionBytes: 12 << 10}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cfg.TombstoneRetention, cfg.SyncFromLastFile = time.Minute, true
 				c := compactedCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, 1, cfg)
 				require.NoError(t, c.Kill("broker-a", 1))
 				require.NoError(t, os.RemoveAll(c.Broker("broker-a", 1).Dir()))
 				sent := sendUpdates(t, c, "a=1", "b=1", "b=", "a=2")
 				for range 3 {
-					fillLog(t, c)
+					rig.FillLog(t, c)
 					time.Sleep(2 * time.Minute)
 					require.NoError(t, c.PowerOff("broker-a", 0))
 					require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
@@ -191,7 +192,7 @@ func TestTheLatestMessagesOutliveRetention(t *testing.T) {
 				require.NoError(t, err)
 				assert.Equal(t, byID, moved)
 
-				fillLog(t, c)
+				rig.FillLog(t, c)
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
 				time.Sleep(10 * time.Second)
 				assert.Equal(t, []string{"3:a=2"}, updatesAt(t, c, 1), "at a new slave")
@@ -201,9 +202,9 @@ func TestTheLatestMessagesOutliveRetention(t *testing.T) {
 }
 
 func TestPeriodicCompactionSparesRecentMessagesAndFreesTheLog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := compactedCluster(t, pocketmq.ClusterConfig{OnEvent: events.add, Timings: pocketmq.Timings{Compaction: time.Minute}}, 0, pocketmq.BrokerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := compactedCluster(t, pocketmq.ClusterConfig{OnEvent: events.Add, Timings: pocketmq.Timings{Compaction: time.Minute}}, 0, pocketmq.BrokerConfig{})
 		for range 4 {
 			sendUpdates(t, c, "a="+strings.Repeat("x", 3000))
 		}
@@ -219,12 +220,12 @@ func TestPeriodicCompactionSparesRecentMessagesAndFreesTheLog(t *testing.T) {
 		written := c.Master("broker-a").Status().WrittenPosition
 		time.Sleep(5 * time.Minute)
 		assert.Equal(t, written, c.Master("broker-a").Status().WrittenPosition, "an idle topic is not copied again")
-		assert.Empty(t, eventsOf[pocketmq.MessagesDeleted](&events))
+		assert.Empty(t, rig.EventsOf[pocketmq.MessagesDeleted](&events))
 	})
 }
 
 func TestSurvivorsLargerThanRetentionBytesAreNotCopiedOverAndOver(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := compactedCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, 0, pocketmq.BrokerConfig{RetentionBytes: 8 << 10})
 		for i := range 20 {
 			sendUpdates(t, c, fmt.Sprintf("%d=%s", i, strings.Repeat("x", 2000)))
@@ -239,15 +240,15 @@ func TestSurvivorsLargerThanRetentionBytesAreNotCopiedOverAndOver(t *testing.T) 
 }
 
 func TestAMessageIsRetriedAfterCompactionHasMovedIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{Retention: time.Minute})
 		sendUpdates(t, c, "a=1", "b=", "c=1")
 		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
-		in, moved := new(inbox), make(chan struct{})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+		in, moved := new(rig.Inbox), make(chan struct{})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 			switch m := msgs[0]; {
 			case m.ReconsumeTimes > 0:
-				in.put("c", msgs)
+				in.Put("c", msgs)
 				return nil
 			case m.Tag != "c": // its position is gone when it is sent back
 				<-moved
@@ -258,7 +259,7 @@ func TestAMessageIsRetriedAfterCompactionHasMovedIt(t *testing.T) {
 		require.Greater(t, c.Master("broker-a").Status().MinPosition, int64(7))
 		close(moved)
 		time.Sleep(time.Minute)
-		assert.Equal(t, []string{"", "1", "1"}, in.bodies())
+		assert.Equal(t, []string{"", "1", "1"}, in.Bodies())
 	})
 }
 
@@ -267,7 +268,7 @@ func TestPendingMessagesEnterACompactedTopicWhenDelivered(t *testing.T) {
 		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{Retention: time.Minute})
 		if k.pinnedBy == "transaction" {
 			checkedProducer(t, c, pocketmq.TransactionCommit)
-			prepareRaw(t, c, "T", "late", message.PropKeys, "a")
+			rig.PrepareRaw(t, c, "T", "late", message.PropKeys, "a")
 		} else {
 			k.send(t, c, keyedMessage("a=late"))
 		}
@@ -279,7 +280,7 @@ func TestPendingMessagesEnterACompactedTopicWhenDelivered(t *testing.T) {
 }
 
 func TestPopOfACompactedTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{})
 		sendUpdates(t, c, "a=1", "a=2", "b=3", "c=4")
 		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
@@ -295,8 +296,8 @@ func TestPopOfACompactedTopic(t *testing.T) {
 }
 
 func TestACompactedTopicIsRestoredFromItsMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Compacted: true}))
 		sendUpdates(t, c, "a=1", "a=2")
 		require.NoError(t, c.Kill("broker-a", 0))
@@ -309,18 +310,18 @@ func TestACompactedTopicIsRestoredFromItsMessages(t *testing.T) {
 }
 
 func TestCorruptRecordsOfCompactedAndLightQueuesComeFromAReplica(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		// mqtest would report the corruption.
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), CompactedTopics: map[string]int{"T": 1}, Topics: map[string]int{"filler": 1},
-			Groups: pair(1, pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10, CacheBytes: -1}),
+			Groups: rig.Pair(1, pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10, CacheBytes: -1}),
 		})
 		require.NoError(t, err)
 		defer func() { assert.NoError(t, c.Close()) }()
 		corruptLast := func(text string) {
-			fillLog(t, c)
+			rig.FillLog(t, c)
 			time.Sleep(time.Second)
-			for _, path := range slices.Backward(logFiles(t, c.Master("broker-a").Dir())) {
+			for _, path := range slices.Backward(rig.LogFiles(t, c.Master("broker-a").Dir())) {
 				data, err := os.ReadFile(path)
 				require.NoError(t, err)
 				if at := bytes.LastIndex(data, []byte(text)); at >= 0 {
@@ -336,7 +337,7 @@ func TestCorruptRecordsOfCompactedAndLightQueuesComeFromAReplica(t *testing.T) {
 		m.LightQueues = []string{lightA}
 		sendPlain(t, c, m)
 		corruptLast("latest")
-		resp, err := dial(t, c, "broker-a").PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "g", Topic: lightA, HasExpression: true, Expression: "*"})
+		resp, err := rig.Dial(t, c, "broker-a").PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "g", Topic: lightA, HasExpression: true, Expression: "*"})
 		require.NoError(t, err)
 		assert.Zero(t, message.View(resp.Records[0]).QueueOffset())
 
@@ -348,7 +349,7 @@ func TestCorruptRecordsOfCompactedAndLightQueuesComeFromAReplica(t *testing.T) {
 }
 
 func TestCompactOutlastsTheAdminTimeoutAndTheIdleLimit(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := compactedCluster(t, pocketmq.ClusterConfig{Transport: over}, 0, pocketmq.BrokerConfig{})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeCompactTopic, Delay: 5 * time.Minute})
 		assert.NoError(t, c.Admin().Compact(t.Context(), "T"))
@@ -356,7 +357,7 @@ func TestCompactOutlastsTheAdminTimeoutAndTheIdleLimit(t *testing.T) {
 }
 
 func TestCompactionFreesAFullDisk(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		// Below 128 KiB the store would lend its file "reserve", which this simulated disk does not count.
 		const capacity, minFree = 1200 << 10, 192 << 10
 		free := func(dir string) (int64, error) {
@@ -383,8 +384,8 @@ func TestAReaderOfALostTailIsRewoundAfterCompactionDeletedTheEpochBoundary(t *te
 	t.Parallel()
 	for slaves := range 2 { // only a pair has epochs
 		t.Run(fmt.Sprint(slaves, " slaves"), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := tableCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: pair(slaves, pocketmq.BrokerConfig{})}, 1)
+			rig.Bubble(t, func(t *testing.T) {
+				c := tableCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: rig.Pair(slaves, pocketmq.BrokerConfig{})}, 1)
 				require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}))
 				put := func(from, to int) {
 					for i := from; i < to; i++ {
@@ -392,7 +393,7 @@ func TestAReaderOfALostTailIsRewoundAfterCompactionDeletedTheEpochBoundary(t *te
 					}
 				}
 				pull := func(offset, epoch int64) *protocol.PullMessageResponse {
-					resp, err := dial(t, c, "broker-a").PullMessage(t.Context(), &protocol.PullMessageRequest{
+					resp, err := rig.Dial(t, c, "broker-a").PullMessage(t.Context(), &protocol.PullMessageRequest{
 						Group: "G", Topic: "KV", Offset: offset, Epoch: epoch, MaxMessages: 32, HasExpression: true, Expression: "*",
 					})
 					require.NoError(t, err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // badNames are names that a store must not take for paths.
@@ -36,13 +37,13 @@ var badNames = map[string]string{
 }
 
 func TestTheBrokerRefusesNamesThatArePaths(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		root := t.TempDir()
 		dir := filepath.Join(root, "deep", "down", "data")
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "x"))
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		_, err = conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: "probe", Consumers: []protocol.ConsumerData{{Group: "member", Model: protocol.Broadcasting}}})
 		require.NoError(t, err)
@@ -123,13 +124,13 @@ func TestTheBrokerRefusesNamesThatArePaths(t *testing.T) {
 }
 
 func TestClientsRefuseIllegalNames(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		handler := func(context.Context, []*pocketmq.MessageExt) error { return nil }
 		before := c.Broker("broker-a", 0).Status().Connections
 		for what, name := range badNames {
-			_, err := p.Send(t.Context(), text(name, "x"))
+			_, err := p.Send(t.Context(), rig.Text(name, "x"))
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "send: %s", what)
 			err = c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: name})
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "create topic: %s", what)
@@ -143,11 +144,11 @@ func TestClientsRefuseIllegalNames(t *testing.T) {
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "route: %s", what)
 			_, err = p.Queues(t.Context(), name)
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "queues: %s", what)
-			_, err = c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: "g", Subscriptions: all(name), Handler: handler})
+			_, err = c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All(name), Handler: handler})
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "subscribe: %s", what)
-			_, err = c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: name, Subscriptions: all("T"), Handler: handler})
+			_, err = c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: name, Subscriptions: rig.All("T"), Handler: handler})
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "consumer group: %s", what)
-			_, err = c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all(name)})
+			_, err = c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: rig.All(name)})
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "pull consumer: %s", what)
 			_, err = c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: name})
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "pull consumer group: %s", what)
@@ -155,10 +156,10 @@ func TestClientsRefuseIllegalNames(t *testing.T) {
 				_, err = c.StartProducer(t.Context(), pocketmq.ProducerConfig{Group: name})
 				assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "producer group: %s", what)
 			}
-			_, err = startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{name: 1}})
+			_, err = rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{name: 1}})
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "cluster topic: %s", what)
 			if name != "" {
-				_, err = startCluster(t.Context(), t, pocketmq.ClusterConfig{Groups: groups(name)})
+				_, err = rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Groups: groups(name)})
 				assert.ErrorIs(t, err, pocketmq.ErrIllegalName, "broker group: %s", what)
 			}
 		}
@@ -169,13 +170,13 @@ func TestClientsRefuseIllegalNames(t *testing.T) {
 // A cluster that can't start must not leave a data directory behind where there was none, nor touch
 // one that is not its own.
 func TestRefusedDirectoryIsLeftUnchanged(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		root := t.TempDir()
 		mine := filepath.Join(root, "broker-a-0")
 		require.NoError(t, os.MkdirAll(mine, 0o755))
 		require.NoError(t, os.WriteFile(filepath.Join(mine, "thesis.txt"), []byte("precious"), 0o600))
 		before := tree(t, root)
-		_, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: root})
+		_, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: root})
 		require.Error(t, err)
 		assert.ErrorContains(t, err, mine)
 		assert.Equal(t, before, tree(t, root))

@@ -23,6 +23,7 @@ import (
 	"github.com/pocketmq/pocketmq/fault"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var update = flag.Bool("update", false, "write the error texts that the tests find to testdata/errors.txt")
@@ -98,7 +99,7 @@ func (e *errorTexts) add(name string, err error) {
 // with what errors.Is and errors.As find in each.
 func TestErrorTexts(t *testing.T) {
 	t.Parallel()
-	ofMemory(t, "in memory an error names the node it is about, elsewhere its address")
+	rig.SkipUnlessMemory(t, "in memory an error names the node it is about, elsewhere its address")
 	got := &errorTexts{text: make(map[string]string)}
 	for _, collect := range []func(t *testing.T, e *errorTexts){
 		configErrors, groupErrors, nameErrors, directoryErrors, routeErrors, sendErrors, avoidErrors, responseErrors, lifecycleErrors, clusterErrors, electErrors, damageErrors, queryErrors, nameServerErrors,
@@ -120,7 +121,7 @@ func TestErrorTexts(t *testing.T) {
 
 func configErrors(t *testing.T, e *errorTexts) {
 	net := pocketmq.InMemory()
-	_, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{
+	_, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{
 		Name: "my cluster", NameServers: 2, NameServerAddrs: []string{"localhost:9876"},
 		Topics:  map[string]int{"orders": 0, "a/b": 4, "many": 70000},
 		Timings: pocketmq.Timings{Rebalance: -1, DelayLevels: []time.Duration{time.Second, 0}},
@@ -152,12 +153,12 @@ func configErrors(t *testing.T, e *errorTexts) {
 		_, err = pocketmq.NewBroker(cfg)
 		e.add("config: broker, "+name, err)
 	}
-	_, err = startCluster(t.Context(), t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{
+	_, err = rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{
 		{Name: "broker-a", Addrs: []string{"0.0.0.0:10911"}},
 		{Name: "broker-b", Addrs: []string{"0.0.0.0:10921"}, Config: pocketmq.BrokerConfig{AdvertiseAddr: "192.0.2.7:10921"}},
 	}})
 	e.add("config: cluster, wildcards", err)
-	_, err = startCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("0.0.0.0")})
+	_, err = rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("0.0.0.0")})
 	e.add("config: cluster, a wildcard of the transport", err)
 	_, err = pocketmq.NewBroker(pocketmq.BrokerConfig{})
 	e.add("config: broker, nothing set", err)
@@ -177,27 +178,27 @@ func configErrors(t *testing.T, e *errorTexts) {
 	_, err = pocketmq.NewAdmin(pocketmq.AdminConfig{Timeout: -1})
 	e.add("config: admin", err)
 
-	c := run(t, pocketmq.ClusterConfig{})
+	c := rig.Run(t, pocketmq.ClusterConfig{})
 	e.add("config: topic", c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "a/b", ReadQueues: 70000, WriteQueues: -1, Perm: 8}))
 	e.add("config: topic on an unknown broker", c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", Brokers: []string{"broker-x"}}))
 	e.add("config: added group", c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-a", Config: pocketmq.BrokerConfig{Dir: "x"}}))
 }
 
 func nameErrors(t *testing.T, e *errorTexts) {
-	c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	for what, name := range map[string]string{"path": "../../x", "empty": "", "long": strings.Repeat("x", 300), "reserved": "SCHEDULE_TOPIC_XXXX"} {
-		_, err := p.Send(t.Context(), text(name, "x"))
+		_, err := p.Send(t.Context(), rig.Text(name, "x"))
 		e.add("name: send to a topic, "+what, err)
 	}
 	for what, name := range map[string]string{"path": "../../x", "reserved": "TBW102", "empty": ""} {
 		e.add("name: create a topic, "+what, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: name}))
 	}
 	for what, name := range map[string]string{"path": "../../x", "long": strings.Repeat("x", 300)} {
-		_, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: name, Handler: (&inbox{}).handler("")})
+		_, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: name, Handler: (&rig.Inbox{}).Handler("")})
 		e.add("name: consumer group, "+what, err)
 	}
-	conn := dial(t, c, "broker-a")
+	conn := rig.Dial(t, c, "broker-a")
 	_, err := conn.SendMessage(t.Context(), &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "../../x", Body: []byte("x"), BornTime: time.Now()})
 	e.add("name: the broker refuses a topic", err)
 	_, err = conn.PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "a/b", Topic: "T"})
@@ -218,9 +219,9 @@ func directoryErrors(t *testing.T, e *errorTexts) {
 		}
 		return err
 	}
-	run(t, pocketmq.ClusterConfig{Dir: root})
+	rig.Run(t, pocketmq.ClusterConfig{Dir: root})
 	e.add("directory: in use by another broker", open("DefaultCluster", "broker-a", "broker-a-0"))
-	_, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: root})
+	_, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: root})
 	e.add("directory: in use by another cluster", err)
 
 	require.NoError(t, open("DefaultCluster", "broker-b", "b"))
@@ -236,26 +237,26 @@ func directoryErrors(t *testing.T, e *errorTexts) {
 	require.NoError(t, os.WriteFile(filepath.Join(root, "photos", "cat.jpg"), []byte("x"), 0o600))
 	e.add("directory: not ours", open("DefaultCluster", "broker-a", "photos"))
 	e.add("directory: a file", open("DefaultCluster", "broker-a", "photos/cat.jpg"))
-	_, err = startCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: filepath.Join(root, "photos", "cat.jpg")})
+	_, err = rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: filepath.Join(root, "photos", "cat.jpg")})
 	e.add("directory: a cluster's is a file", err)
 }
 
 func routeErrors(t *testing.T, e *errorTexts) {
-	c := run(t, pocketmq.ClusterConfig{
+	c := rig.Run(t, pocketmq.ClusterConfig{
 		NameServers: 2, Topics: map[string]int{"orders": 1, "payments": 1},
 		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{DisableAutoCreateTopic: true}}},
 	})
-	p := producer(t, c, pocketmq.ProducerConfig{})
-	_, err := p.Send(t.Context(), text("ordrs", "x"))
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+	_, err := p.Send(t.Context(), rig.Text("ordrs", "x"))
 	assert.ErrorContains(t, err, `did you mean "orders"?`)
 	e.add("route: unknown topic, auto-create off, a name like it", err)
-	_, err = p.Send(t.Context(), text("zzz", "x"))
+	_, err = p.Send(t.Context(), rig.Text("zzz", "x"))
 	e.add("route: unknown topic, auto-create off", err)
 	_, err = c.Admin().Route(t.Context(), "paymnets")
 	e.add("route: Admin.Route of an unknown topic", err)
 	_, err = p.Queues(t.Context(), "order")
 	e.add("route: Producer.Queues of an unknown topic", err)
-	conn := dial(t, c, "broker-a")
+	conn := rig.Dial(t, c, "broker-a")
 	_, err = conn.SendMessage(t.Context(), &protocol.SendMessageRequest{
 		ProducerGroup: "p", Topic: "zzz", DefaultTopic: "TBW102", DefaultTopicQueues: 4, Body: []byte("x"), BornTime: time.Now(),
 	})
@@ -267,12 +268,12 @@ func routeErrors(t *testing.T, e *errorTexts) {
 	require.NoError(t, c.KillNameServer(1))
 	_, err = newAdmin(t, c, c.NameServerAddrs()...).Route(t.Context(), "orders")
 	e.add("route: name servers unreachable", err)
-	fresh := producer(t, c, pocketmq.ProducerConfig{})
-	_, err = fresh.Send(t.Context(), text("orders", "x"))
+	fresh := rig.Producer(t, c, pocketmq.ProducerConfig{})
+	_, err = fresh.Send(t.Context(), rig.Text("orders", "x"))
 	e.add("route: send, name servers unreachable", err)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	_, err = c.StartConsumer(ctx, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("orders"), Handler: (&inbox{}).handler("")})
+	_, err = c.StartConsumer(ctx, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("orders"), Handler: (&rig.Inbox{}).Handler("")})
 	e.add("route: consumer start, name servers unreachable", err)
 	_, err = newAdmin(t, c, c.NameServerAddrs()...).Topics(t.Context())
 	e.add("route: Admin.Topics, name servers unreachable", err)
@@ -281,7 +282,7 @@ func routeErrors(t *testing.T, e *errorTexts) {
 func groupErrors(t *testing.T, e *errorTexts) {
 	sync := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication, InSyncReplicas: 5, MinInSyncReplicas: 3, HATransferBytes: 1}
 	electing := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication, InSyncReplicas: 2, Failover: true}
-	_, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{
+	_, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{
 		{Name: "broker-a", Slaves: 1, Config: sync},
 		{Name: "broker-b", Config: pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}},
 		{Name: "broker-c", Slaves: 1, Config: pocketmq.BrokerConfig{InSyncReplicas: 2, MinInSyncReplicas: 2}},
@@ -293,24 +294,24 @@ func groupErrors(t *testing.T, e *errorTexts) {
 	}})
 	e.add("cluster: replication that cannot be", err)
 
-	c := run(t, pocketmq.ClusterConfig{
-		Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication, MinInSyncReplicas: 2}), Topics: map[string]int{"T": 1},
+	c := rig.Run(t, pocketmq.ClusterConfig{
+		Groups: rig.Pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication, MinInSyncReplicas: 2}), Topics: map[string]int{"T": 1},
 	})
 	require.NoError(t, c.Kill("broker-a", 1))
 	synctest.Wait() // the master knows
-	_, err = producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "x"))
+	_, err = rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "x"))
 	e.add("message: too few in-sync replicas", err)
 	e.add("disk: slower than nothing", c.SlowDisk("broker-a", 0, -1))
 }
 
 func sendErrors(t *testing.T, e *errorTexts) {
-	c := run(t, pocketmq.ClusterConfig{
+	c := rig.Run(t, pocketmq.ClusterConfig{
 		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{MaxMessageSize: 2000}}},
 		Topics: map[string]int{"T": 1},
 	})
-	p := producer(t, c, pocketmq.ProducerConfig{MaxMessageSize: 3000, CompressOver: -1, MaxInFlight: 1})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{MaxMessageSize: 3000, CompressOver: -1, MaxInFlight: 1})
 	send := func(name string, change func(m *pocketmq.Message)) {
-		m := text("T", "x")
+		m := rig.Text("T", "x")
 		change(m)
 		res, err := p.Send(t.Context(), m)
 		assert.Nil(t, res, name)
@@ -331,64 +332,64 @@ func sendErrors(t *testing.T, e *errorTexts) {
 	e.add("batch: empty", err)
 	_, err = p.SendBatch(t.Context(), []*pocketmq.Message{{Topic: "orders", Body: []byte("x"), DelayLevel: 1}})
 	e.add("batch: delayed", err)
-	_, err = p.SendBatch(t.Context(), []*pocketmq.Message{text("T", "x"), text("U", "x")})
+	_, err = p.SendBatch(t.Context(), []*pocketmq.Message{rig.Text("T", "x"), rig.Text("U", "x")})
 	e.add("batch: two topics", err)
-	_, err = p.SendBatch(t.Context(), []*pocketmq.Message{text("T", "x"), text("T", "")})
+	_, err = p.SendBatch(t.Context(), []*pocketmq.Message{rig.Text("T", "x"), rig.Text("T", "")})
 	e.add("batch: a bad message", err)
 	_, err = p.SendBatch(t.Context(), []*pocketmq.Message{{Topic: "T", Body: make([]byte, 2000)}, {Topic: "T", Body: make([]byte, 2000)}})
 	e.add("batch: too large", err)
-	_, err = p.SendTo(t.Context(), queue("T", "broker-a", 9), text("T", "x"))
+	_, err = p.SendTo(t.Context(), rig.Queue("T", "broker-a", 9), rig.Text("T", "x"))
 	e.add("queue: unknown", err)
-	_, err = p.SendTo(t.Context(), queue("U", "broker-a", 0), text("T", "x"))
+	_, err = p.SendTo(t.Context(), rig.Queue("U", "broker-a", 0), rig.Text("T", "x"))
 	e.add("queue: of another topic", err)
-	_, err = p.SendSelect(t.Context(), text("T", "x"), func(*pocketmq.Message, []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) { panic("oops") })
+	_, err = p.SendSelect(t.Context(), rig.Text("T", "x"), func(*pocketmq.Message, []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) { panic("oops") })
 	e.add("queue: the selector panics", err)
-	_, err = p.SendSelect(t.Context(), text("T", "x"), func(*pocketmq.Message, []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) {
-		return queue("T", "broker-b", 0), nil
+	_, err = p.SendSelect(t.Context(), rig.Text("T", "x"), func(*pocketmq.Message, []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) {
+		return rig.Queue("T", "broker-b", 0), nil
 	})
 	e.add("queue: the selector chooses a foreign one", err)
-	e.add("async: without a callback", p.SendAsync(t.Context(), text("T", "x"), nil))
+	e.add("async: without a callback", p.SendAsync(t.Context(), rig.Text("T", "x"), nil))
 
 	slow := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Drop: true})
-	require.NoError(t, p.SendAsync(t.Context(), text("T", "x"), func(*pocketmq.SendResult, error) {}))
+	require.NoError(t, p.SendAsync(t.Context(), rig.Text("T", "x"), func(*pocketmq.SendResult, error) {}))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	e.add("async: MaxInFlight", p.SendAsync(ctx, text("T", "x"), func(*pocketmq.SendResult, error) {}))
+	e.add("async: MaxInFlight", p.SendAsync(ctx, rig.Text("T", "x"), func(*pocketmq.SendResult, error) {}))
 	cancelled, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(700*time.Millisecond, cancel)
-	_, err = p.Send(cancelled, text("T", "x"))
+	_, err = p.Send(cancelled, rig.Text("T", "x"))
 	e.add("send: cancelled by the caller", err)
-	_, err = p.Send(cancelled, text("T", "x"))
+	_, err = p.Send(cancelled, rig.Text("T", "x"))
 	e.add("send: cancelled before", err)
-	_, err = p.Send(t.Context(), text("T", "x"))
+	_, err = p.Send(t.Context(), rig.Text("T", "x"))
 	e.add("send: no response", err)
 	slow.Remove()
 
-	_, err = p.Send(t.Context(), text("T", "x"))
+	_, err = p.Send(t.Context(), rig.Text("T", "x"))
 	require.NoError(t, err)
-	check(t, c)
+	rig.Check(t, c)
 	require.NoError(t, c.Kill("broker-a", 0))
-	_, err = p.Send(t.Context(), text("T", "x"))
+	_, err = p.Send(t.Context(), rig.Text("T", "x"))
 	e.add("send: the broker is down", err)
 }
 
 // avoidErrors: which brokers are avoided, and until when.
 func avoidErrors(t *testing.T, e *errorTexts) {
-	c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, Fault: fault.V5()})
+	c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, Fault: fault.V5()})
 	e.add("config: fault, at run time", p.SetFault(fault.Config{NotAvailable: []time.Duration{-1}}))
 	c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: busy})
-	_, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
+	_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 	require.Error(t, err)
 	e.replace = append(e.replace, p.FaultTable()[0].AvailableFrom.Format(time.TimeOnly), "12:00:05")
-	_, err = p.Send(t.Context(), text("T", "x"))
+	_, err = p.Send(t.Context(), rig.Text("T", "x"))
 	e.add("send: a broker is avoided", err)
 }
 
 // responseErrors: every error response of a server keeps its code, whatever wraps it.
 func responseErrors(t *testing.T, e *errorTexts) {
-	c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: 1})
+	c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: 1})
 	for name, answer := range map[string]*pocketmq.Error{
 		"02 busy":            {Code: protocol.SystemBusy, Remark: "too many requests"},
 		"03 not supported":   {Code: protocol.RequestCodeNotSupported, Remark: "what is that"},
@@ -408,7 +409,7 @@ func responseErrors(t *testing.T, e *errorTexts) {
 		"999 something else": {Code: 999, Remark: "no idea"},
 	} {
 		h := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: answer})
-		_, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
+		_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 		var answered *pocketmq.Error
 		require.ErrorAs(t, err, &answered, name)
 		assert.Equal(t, pocketmq.Error{Code: answer.Code, Remark: answer.Remark, Broker: "broker-a"}, *answered, name)
@@ -421,9 +422,9 @@ func responseErrors(t *testing.T, e *errorTexts) {
 }
 
 func lifecycleErrors(t *testing.T, e *errorTexts) {
-	c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-	cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "one", Subscriptions: all("T"), Handler: (&inbox{}).handler("")}
-	co := consumer(t, c, cfg)
+	c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "one", Subscriptions: rig.All("T"), Handler: (&rig.Inbox{}).Handler("")}
+	co := rig.Consumer(t, c, cfg)
 	_, err := c.StartConsumer(t.Context(), cfg)
 	e.add("lifecycle: duplicate client", err)
 	e.add("lifecycle: start twice", co.Start(t.Context()))
@@ -431,18 +432,18 @@ func lifecycleErrors(t *testing.T, e *errorTexts) {
 	e.add("lifecycle: start after close", co.Start(t.Context()))
 	p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport()})
 	require.NoError(t, err)
-	_, err = p.Send(t.Context(), text("T", "x"))
+	_, err = p.Send(t.Context(), rig.Text("T", "x"))
 	e.add("lifecycle: send before start", err)
 	require.NoError(t, p.Start(t.Context()))
 	require.NoError(t, p.Close())
-	_, err = p.Send(t.Context(), text("T", "x"))
+	_, err = p.Send(t.Context(), rig.Text("T", "x"))
 	e.add("lifecycle: send after close", err)
 
-	sender := producer(t, c, pocketmq.ProducerConfig{})
+	sender := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	h := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Drop: true})
 	closed := make(chan error, 1)
 	go func() {
-		_, err := sender.Send(context.Background(), text("T", "x"))
+		_, err := sender.Send(context.Background(), rig.Text("T", "x"))
 		closed <- err
 	}()
 	synctest.Wait()
@@ -452,12 +453,12 @@ func lifecycleErrors(t *testing.T, e *errorTexts) {
 
 	release := make(chan struct{})
 	stuck, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-		Group: "h", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: all("T"),
+		Group: "h", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: rig.All("T"),
 		Handler: func(context.Context, []*pocketmq.MessageExt) error { <-release; return nil },
 	})
 	require.NoError(t, err)
 	require.NoError(t, stuck.Start(t.Context()))
-	_, err = producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "x"))
+	_, err = rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "x"))
 	require.NoError(t, err)
 	synctest.Wait()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -470,11 +471,11 @@ func lifecycleErrors(t *testing.T, e *errorTexts) {
 }
 
 func clusterErrors(t *testing.T, e *errorTexts) {
-	c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")})
+	c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")})
 	e.add("cluster: kill an unknown broker", c.Kill("broker-c", 0))
 	e.add("cluster: kill an unknown id", c.Kill("broker-a", 1))
 	e.add("cluster: restart a broker that runs", c.Restart(t.Context(), "broker-a", 0))
-	check(t, c)
+	rig.Check(t, c)
 	require.NoError(t, c.Kill("broker-a", 0))
 	e.add("cluster: kill a broker that was killed", c.Kill("broker-a", 0))
 	e.add("cluster: kill an unknown name server", c.KillNameServer(1))
@@ -488,7 +489,7 @@ func clusterErrors(t *testing.T, e *errorTexts) {
 	e.add("fault: wait after remove", h.Wait(t.Context(), 1000))
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := startCluster(cancelled, t, pocketmq.ClusterConfig{})
+	_, err := rig.StartCluster(cancelled, t, pocketmq.ClusterConfig{})
 	e.add("cluster: start with a cancelled context", err)
 	require.NoError(t, c.Close())
 	_, err = c.StartProducer(t.Context(), pocketmq.ProducerConfig{})
@@ -498,19 +499,19 @@ func clusterErrors(t *testing.T, e *errorTexts) {
 func damageErrors(t *testing.T, e *errorTexts) {
 	root := t.TempDir()
 	e.replace = append(e.replace, root, "$DIR")
-	c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{
+	c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{
 		Dir: root, Topics: map[string]int{"T": 1},
 		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush}}},
 	})
 	require.NoError(t, err)
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 	sendNumbered(t, p, 0, 20, 0)
-	check(t, c)
+	rig.Check(t, c)
 	require.NoError(t, c.Kill("broker-a", 0))
 	dir := c.Broker("broker-a", 0).Dir()
 	flip(t, dir, "message 009")
 	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-	_, err = p.Send(t.Context(), text("T", "x"))
+	_, err = p.Send(t.Context(), rig.Text("T", "x"))
 	e.add("damage: send to a store that is damaged", err)
 	e.add("damage: status", c.Broker("broker-a", 0).Status().Err)
 	e.add("damage: check", c.Broker("broker-a", 0).Check(t.Context()))
@@ -523,7 +524,7 @@ func damageErrors(t *testing.T, e *errorTexts) {
 }
 
 func TestEveryConfigViolationIsListedAtOnce(t *testing.T) {
-	_, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{
+	_, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{
 		Name: "a/b", NameServers: -1, NameServerAddrs: nil, Topics: map[string]int{"T": -1, "../x": 1},
 		Groups:  []pocketmq.BrokerGroup{{Name: "x"}, {Name: "x"}, {Name: "y", Config: pocketmq.BrokerConfig{Dir: "d", Name: "n"}}},
 		Timings: pocketmq.Timings{Rebalance: -1, RouteRefresh: -1},
@@ -536,12 +537,12 @@ func TestEveryConfigViolationIsListedAtOnce(t *testing.T) {
 }
 
 func TestConfigsAreCopiedAtConstruction(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		levels := []time.Duration{time.Second}
 		topics := map[string]int{"T": 1}
 		gs := groups("broker-a")
-		c := run(t, pocketmq.ClusterConfig{Topics: topics, Groups: gs, Timings: pocketmq.Timings{DelayLevels: levels}})
-		servers, subs := c.NameServerAddrs(), all("T")
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: topics, Groups: gs, Timings: pocketmq.Timings{DelayLevels: levels}})
+		servers, subs := c.NameServerAddrs(), rig.All("T")
 		fails := make(chan time.Time, 10)
 		co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
 			Group: "g", NameServers: servers, Transport: c.Transport(), Subscriptions: subs, Timings: pocketmq.Timings{DelayLevels: levels},
@@ -563,7 +564,7 @@ func TestConfigsAreCopiedAtConstruction(t *testing.T) {
 		delete(subs, "T")
 		require.NoError(t, co.Start(t.Context()))
 		require.NoError(t, p.Start(t.Context()))
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		assert.Equal(t, time.Second, -(<-fails).Sub(<-fails))
 		_, err = c.Admin().Route(t.Context(), "U")
@@ -587,12 +588,12 @@ func TestScaledTimings(t *testing.T) {
 }
 
 func queryErrors(t *testing.T, e *errorTexts) {
-	c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Groups: []pocketmq.BrokerGroup{
+	c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Groups: []pocketmq.BrokerGroup{
 		{Name: "broker-a", Addrs: []string{"127.1.0.21:10911"}}, {Name: "broker-b", Addrs: []string{"127.1.0.22:10911"}},
 	}})
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	a := c.Admin()
-	res, err := p.SendTo(t.Context(), queue("orders", "broker-a", 0), text("orders", "x"))
+	res, err := p.SendTo(t.Context(), rig.Queue("orders", "broker-a", 0), rig.Text("orders", "x"))
 	require.NoError(t, err)
 	host := storeHost(t, c, "broker-a")
 	byID := func(name, id string) {
@@ -641,7 +642,7 @@ func nameServerErrors(t *testing.T, e *errorTexts) {
 	e.add("name server: damaged KV configuration", start(root))
 	e.add("name server: the directory is a file", start(file))
 
-	c := run(t, pocketmq.ClusterConfig{NameServers: 2})
+	c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2})
 	e.add("write permission: unknown broker", c.Admin().WipeWritePerm(t.Context(), "brokr-a"))
 	conn := dialNameServer(t, c, 0)
 	_, err := conn.UpdateNameServerConfig(t.Context(), &protocol.UpdateNameServerConfigRequest{})
@@ -652,9 +653,35 @@ func nameServerErrors(t *testing.T, e *errorTexts) {
 	e.add("name server: no such value", err)
 	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "orders", ReadQueues: 1}))
 	require.NoError(t, c.Admin().WipeWritePerm(t.Context(), "broker-a"))
-	_, err = producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("orders", "x"))
+	_, err = rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("orders", "x"))
 	e.add("write permission: no broker is left", err)
 	require.NoError(t, c.KillNameServer(1))
 	e.add("order: a name server is down", c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "orders", Order: true}))
 	e.add("write permission: a name server is down", c.Admin().AddWritePerm(t.Context(), "broker-a"))
+}
+
+func electErrors(t *testing.T, e *errorTexts) {
+	never := func(name string, cfg pocketmq.ClusterConfig) {
+		e.replace = append(e.replace, cfg.Dir, "$DIR")
+		_, err := rig.StartCluster(t.Context(), t, cfg)
+		require.Error(t, err)
+		e.add(name, err)
+	}
+	cfg := rig.WithoutFailover(t, 2, pocketmq.SyncReplication)
+	rig.RunWithoutFailover(t, cfg, 0, 5, nil)
+	require.NoError(t, os.RemoveAll(rig.MemberDir(cfg, 0)))
+	never("elect: failover is new and the master's directory is gone", rig.Electing(cfg))
+
+	cfg = rig.ElectedTwice(t)
+	without := cfg
+	without.Groups = rig.Pair(0, pocketmq.BrokerConfig{})
+	never("elect: failover is turned off", without)
+	path := filepath.Join(cfg.Dir, "controller", "broker-a.json")
+	require.NoError(t, os.Remove(path))
+	never("elect: the controller's state is missing", cfg)
+	rig.CorruptFile(t, path)
+	rig.CorruptFile(t, path+".bak")
+	never("elect: the controller's state is damaged", cfg)
+	require.NoError(t, os.RemoveAll(filepath.Dir(path)))
+	never("elect: the controller's state is lost", cfg)
 }

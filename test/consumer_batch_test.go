@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestDeadLetterFirstGivesUpOneMessageOfABatch(t *testing.T) {
@@ -25,15 +26,15 @@ func TestDeadLetterFirstGivesUpOneMessageOfABatch(t *testing.T) {
 	poison := []string{"0", "13", "14", "39"}
 	for kind, cfg := range kinds {
 		t.Run(kind, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
-				var in inbox
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
+				var in rig.Inbox
 				cfg := cfg
-				cfg.Group, cfg.Subscriptions, cfg.From = "G", all("T"), pocketmq.FromFirstOffset
+				cfg.Group, cfg.Subscriptions, cfg.From = "G", rig.All("T"), pocketmq.FromFirstOffset
 				cfg.BatchSize, cfg.MaxReconsume = 16, pocketmq.NoRetries
 				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					for i, m := range msgs {
-						in.put("", msgs[i:i+1])
+						in.Put("", msgs[i:i+1])
 						if slices.Contains(poison, string(m.Body)) {
 							return pocketmq.Done(i, pocketmq.DeadLetterFirst(fmt.Errorf("poison %s", m.Body)))
 						}
@@ -41,16 +42,16 @@ func TestDeadLetterFirstGivesUpOneMessageOfABatch(t *testing.T) {
 					return nil
 				}
 				publishRange(t, c, cfg, 0, 40)
-				co := consumer(t, c, cfg)
+				co := rig.Consumer(t, c, cfg)
 				time.Sleep(500 * time.Millisecond)
-				assert.Equal(t, numbers(40), in.bodies(), "the others do not wait")
+				assert.Equal(t, rig.Numbers(40), in.Bodies(), "the others do not wait")
 
 				time.Sleep(5 * time.Minute)
-				require.Equal(t, numbers(40), in.bodies())
-				for i, a := range in.arrivals() {
-					assert.Zero(t, a.msg.ReconsumeTimes, "message %s", a.msg.Body)
+				require.Equal(t, rig.Numbers(40), in.Bodies())
+				for i, a := range in.Arrivals() {
+					assert.Zero(t, a.Msg.ReconsumeTimes, "message %s", a.Msg.Body)
 					if cfg.Orderly || cfg.LiteTopics {
-						assert.Equal(t, strconv.Itoa(i), string(a.msg.Body))
+						assert.Equal(t, strconv.Itoa(i), string(a.Msg.Body))
 					}
 				}
 				status := co.Status()
@@ -74,16 +75,16 @@ func TestTheRestOfAnOrderedBatchWaitsForARefusedDeadLetter(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"orderly", "orderly pop", "lite topics"} {
 		t.Run(kind, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				var in inbox
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				var in rig.Inbox
 				cfg := consumerKinds[kind]
-				cfg.Group, cfg.Subscriptions, cfg.BatchSize = "G", all("T"), 8
+				cfg.Group, cfg.Subscriptions, cfg.BatchSize = "G", rig.All("T"), 8
 				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					for i, m := range msgs {
-						in.put("", msgs[i:i+1])
+						in.Put("", msgs[i:i+1])
 						if string(m.Body) == "2" {
-							return pocketmq.Done(i, pocketmq.DeadLetterFirst(errTrial))
+							return pocketmq.Done(i, pocketmq.DeadLetterFirst(rig.ErrTrial))
 						}
 					}
 					return nil
@@ -91,17 +92,17 @@ func TestTheRestOfAnOrderedBatchWaitsForARefusedDeadLetter(t *testing.T) {
 				publishRange(t, c, cfg, 0, 8)
 				sendBacks := c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Err: pocketmq.ErrBrokerBusy})
 				sends := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: pocketmq.ErrBrokerBusy})
-				consumer(t, c, cfg)
+				rig.Consumer(t, c, cfg)
 				time.Sleep(3 * time.Minute)
-				assert.Equal(t, numbers(3), in.bodies())
+				assert.Equal(t, rig.Numbers(3), in.Bodies())
 
 				sendBacks.Remove()
 				sends.Remove()
 				time.Sleep(time.Minute)
-				require.Equal(t, numbers(8), in.bodies())
-				for i, a := range in.arrivals() {
-					assert.Equal(t, strconv.Itoa(i), string(a.msg.Body))
-					assert.Zero(t, a.msg.ReconsumeTimes)
+				require.Equal(t, rig.Numbers(8), in.Bodies())
+				for i, a := range in.Arrivals() {
+					assert.Equal(t, strconv.Itoa(i), string(a.Msg.Body))
+					assert.Zero(t, a.Msg.ReconsumeTimes)
 				}
 				assert.Len(t, mqtest.DeadLetters(t, c, "G"), 1)
 			})
@@ -111,5 +112,5 @@ func TestTheRestOfAnOrderedBatchWaitsForARefusedDeadLetter(t *testing.T) {
 
 func TestDeadLetterFirstOfNilIsNil(t *testing.T) {
 	assert.NoError(t, pocketmq.DeadLetterFirst(nil))
-	assert.ErrorIs(t, pocketmq.DeadLetterFirst(errTrial), errTrial)
+	assert.ErrorIs(t, pocketmq.DeadLetterFirst(rig.ErrTrial), rig.ErrTrial)
 }

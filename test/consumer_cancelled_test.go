@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // consumerKinds are the kinds of push consumer. publishRange gives each one queue or lite topic.
@@ -26,7 +27,7 @@ func publishRange(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig
 	t.Helper()
 	var msgs []*pocketmq.Message
 	for i := first; i < end; i++ {
-		m := text("T", "%d", i)
+		m := rig.Text("T", "%d", i)
 		if cfg.LiteTopics {
 			m.LiteTopic = "key"
 		}
@@ -46,15 +47,15 @@ func TestAStopThatCancelsAHandlerRepeatsNoFinishedMessage(t *testing.T) {
 	}
 	for name, stopWith := range stops {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cluster := pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Durable: true}
-				c := run(t, cluster)
-				cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T")}
+				c := rig.Run(t, cluster)
+				cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T")}
 				takes := map[string]time.Duration{"0": time.Minute, "7": 3 * time.Second, "90": time.Minute}
 				cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 					return succeedAfter(takes[string(msgs[0].Body)])(ctx, "")
 				}
-				co := consumer(t, c, cfg)
+				co := rig.Consumer(t, c, cfg)
 				publishRange(t, c, cfg, 0, 200)
 				time.Sleep(2 * time.Second)
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -62,11 +63,11 @@ func TestAStopThatCancelsAHandlerRepeatsNoFinishedMessage(t *testing.T) {
 				require.ErrorIs(t, stopWith(ctx, c, co), pocketmq.ErrHandlersRunning)
 				require.NoError(t, c.Close())
 
-				var in inbox
-				cfg.Handler = in.handler("")
-				consumer(t, run(t, cluster), cfg)
+				var in rig.Inbox
+				cfg.Handler = in.Handler("")
+				rig.Consumer(t, rig.Run(t, cluster), cfg)
 				time.Sleep(time.Minute)
-				assert.Equal(t, []string{"0", "90"}, in.bodies())
+				assert.Equal(t, []string{"0", "90"}, in.Bodies())
 			})
 		})
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var (
@@ -57,7 +58,7 @@ func TestChurn(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []churnKind{{name: "concurrent"}, {name: "orderly", orderly: true}, {name: "concurrent, brokers crash", crashes: true}, {name: "orderly, brokers crash", orderly: true, crashes: true}} {
 		t.Run(kind.name+" in a bubble", func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				newChurn(t, kind, true).run()
 			})
 		})
@@ -160,7 +161,7 @@ func newChurn(t *testing.T, kind churnKind, virtual bool) *churn {
 	rec := testenv.Record(t, testenv.Seeds(testenv.Random, 1)[0])
 	seed := rec.Seed
 	c := &churn{
-		rec: rec, churnKind: kind, t: t, seed: seed, virtual: virtual, messages: rounds(*churnMessages),
+		rec: rec, churnKind: kind, t: t, seed: seed, virtual: virtual, messages: rig.Rounds(*churnMessages),
 		rnd: rand.New(rand.NewPCG(seed, 1)), gone: make(chan struct{}),
 		faults: make(map[churnLink][]*churnFault), queues: make(map[pocketmq.MessageQueue]*churnQueue),
 	}
@@ -182,8 +183,8 @@ func newChurn(t *testing.T, kind churnKind, virtual bool) *churn {
 
 func (c *churn) run() {
 	c.begin = time.Now()
-	c.cluster = run(c.t, pocketmq.ClusterConfig{Groups: groups(churnBrokers...), Topics: map[string]int{churnTopic: churnQueues}, Timings: c.tm, Logger: c.rec.Logger()})
-	links(c.t, c.cluster) // it is about them
+	c.cluster = rig.Run(c.t, pocketmq.ClusterConfig{Groups: groups(churnBrokers...), Topics: map[string]int{churnTopic: churnQueues}, Timings: c.tm, Logger: c.rec.Logger()})
+	rig.Links(c.t, c.cluster) // it is about them
 	defer func() {
 		if c.t.Failed() {
 			c.t.Logf("steps:\n%s", strings.Join(c.story, "\n"))
@@ -195,7 +196,7 @@ func (c *churn) run() {
 	var sending sync.WaitGroup
 	c.join()
 	for i := range churnSenders {
-		p := producer(c.t, c.cluster, pocketmq.ProducerConfig{InstanceName: fmt.Sprint("sender-", i)})
+		p := rig.Producer(c.t, c.cluster, pocketmq.ProducerConfig{InstanceName: fmt.Sprint("sender-", i)})
 		c.senders = append(c.senders, p)
 		sending.Go(func() { c.send(i, p) })
 	}
@@ -275,7 +276,7 @@ func (c *churn) send(sender int, p *pocketmq.Producer) {
 			k.sent++
 			k.finished, k.failures, k.dead = append(k.finished, false), append(k.failures, 0), append(k.dead, false)
 			c.mu.Unlock()
-			m := text(churnTopic, "%d %d", key, n)
+			m := rig.Text(churnTopic, "%d %d", key, n)
 			if c.orderly {
 				m.ShardingKey = fmt.Sprint("key-", key)
 			}
@@ -330,7 +331,7 @@ func (c *churn) join() {
 	c.joined++
 	name := fmt.Sprint("m", c.joined)
 	cfg := pocketmq.ConsumerConfig{
-		Group: churnGroup, InstanceName: name, Subscriptions: all(churnTopic), From: pocketmq.FromFirstOffset,
+		Group: churnGroup, InstanceName: name, Subscriptions: rig.All(churnTopic), From: pocketmq.FromFirstOffset,
 		Orderly: c.orderly, ConsumeTimeout: c.tm.LockExpire / 2, BatchSize: 1 + c.rnd.IntN(4), Concurrency: 2 + c.rnd.IntN(10), PullBatchSize: 1 + c.rnd.IntN(40),
 	}
 	id := make(chan string, 1)
@@ -362,7 +363,7 @@ func (c *churn) silence() bool { return c.virtual || c.messages >= churnLarge &&
 // die ends a member as a crash of its process, or of its machine, would: brokers
 // see its connections break, or see nothing.
 func (c *churn) die(co *pocketmq.Consumer) {
-	n := links(c.t, c.cluster)
+	n := rig.Links(c.t, c.cluster)
 	kind := "cut"
 	if c.rnd.IntN(2) == 0 && c.silence() {
 		kind = "drop"
@@ -391,7 +392,7 @@ func (c *churn) fault(client, broker, kind string) *churnFault {
 // disturb takes the link between a member and a broker away, or makes it slow, for
 // a while.
 func (c *churn) disturb(client string) {
-	n := links(c.t, c.cluster)
+	n := rig.Links(c.t, c.cluster)
 	broker := churnBrokers[c.rnd.IntN(len(churnBrokers))]
 	node := broker + "/0"
 	lasts := c.upTo(4 * c.period)
@@ -429,7 +430,7 @@ func (c *churn) disturb(client string) {
 // concurrent group that between a broker and the name server, too: then a route
 // loses the broker.
 func (c *churn) unhook() {
-	n := links(c.t, c.cluster)
+	n := rig.Links(c.t, c.cluster)
 	node := churnBrokers[c.rnd.IntN(len(churnBrokers))] + "/0"
 	to := ""
 	if !c.orderly && c.rnd.IntN(2) == 0 {
@@ -765,8 +766,8 @@ func (c *churn) letters() map[string]bool {
 	}
 	require.NoError(c.t, err, c.what())
 	for q := range stats {
-		for _, m := range queueContent(c.t, c.cluster, q) {
-			out[m.body] = true
+		for _, m := range rig.QueueContent(c.t, c.cluster, q) {
+			out[m.Body] = true
 		}
 	}
 	return out

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func pushConsumerKinds() map[string]pocketmq.ConsumerConfig {
@@ -30,9 +31,9 @@ func pushConsumerKinds() map[string]pocketmq.ConsumerConfig {
 func handlerVerdicts() map[string]func() error {
 	return map[string]func() error{
 		"nil":        func() error { return nil },
-		"error":      func() error { return errTrial },
-		"RetryIn":    func() error { return pocketmq.RetryIn(errTrial, 2*time.Second) },
-		"DeadLetter": func() error { return pocketmq.DeadLetter(errTrial) },
+		"error":      func() error { return rig.ErrTrial },
+		"RetryIn":    func() error { return pocketmq.RetryIn(rig.ErrTrial, 2*time.Second) },
+		"DeadLetter": func() error { return pocketmq.DeadLetter(rig.ErrTrial) },
 	}
 }
 
@@ -50,21 +51,21 @@ type outcomeRig struct {
 func newOutcomeRig(t *testing.T, kind pocketmq.ConsumerConfig, messages int) *outcomeRig {
 	r := &outcomeRig{t: t, kind: kind, sent: messages, calls: make(map[string]int)}
 	broker := pocketmq.BrokerGroup{Name: "broker-a", Config: pocketmq.BrokerConfig{UpdatableKeys: []string{"brokerPermission"}}}
-	r.c = run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{broker}, Topics: map[string]int{"T": 1}})
-	p := producer(t, r.c, pocketmq.ProducerConfig{})
+	r.c = rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{broker}, Topics: map[string]int{"T": 1}})
+	p := rig.Producer(t, r.c, pocketmq.ProducerConfig{})
 	for i := range messages {
-		m := text("T", "%d", i)
+		m := rig.Text("T", "%d", i)
 		if kind.LiteTopics {
 			m.LiteTopic = fmt.Sprint("name", i%2)
 		}
-		require.NoError(t, second(p.Send(t.Context(), m)))
+		require.NoError(t, rig.ErrorOf(p.Send(t.Context(), m)))
 	}
 	return r
 }
 
 func (r *outcomeRig) consume(verdict func() error) {
 	cfg := r.kind
-	cfg.Group, cfg.Subscriptions = "G", all("T")
+	cfg.Group, cfg.Subscriptions = "G", rig.All("T")
 	cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 		r.mu.Lock()
 		for _, m := range msgs {
@@ -77,7 +78,7 @@ func (r *outcomeRig) consume(verdict func() error) {
 		}
 		return nil
 	}
-	consumer(r.t, r.c, cfg)
+	rig.Consumer(r.t, r.c, cfg)
 }
 
 // mostCalls returns the largest number of handler calls for one message.
@@ -101,14 +102,14 @@ func (r *outcomeRig) requireFinished(verdict string) {
 		calls = 2
 	}
 	want := make(map[string]int)
-	for _, body := range numbers(r.sent) {
+	for _, body := range rig.Numbers(r.sent) {
 		want[body] = calls
 	}
 	r.mu.Lock()
 	assert.Equal(r.t, want, r.calls)
 	r.mu.Unlock()
 	if verdict == "DeadLetter" {
-		assert.ElementsMatch(r.t, numbers(r.sent), bodiesOf(queueContent(r.t, r.c, queue("%DLQ%G", "broker-a", 0))))
+		assert.ElementsMatch(r.t, rig.Numbers(r.sent), rig.BodiesOf(rig.QueueContent(r.t, r.c, rig.Queue("%DLQ%G", "broker-a", 0))))
 	}
 }
 
@@ -116,15 +117,11 @@ func (r *outcomeRig) refuse(code protocol.Code, err error) *pocketmq.FaultHandle
 	return r.c.Inject(pocketmq.Fault{Code: code, Err: err})
 }
 
-func noSpace() error {
-	return protocol.Errorf(protocol.SystemError, "SERVICE_NOT_AVAILABLE: %s no space", protocol.RemarkDiskFull)
-}
-
 func forEachKindAndVerdict(t *testing.T, f func(t *testing.T, kind pocketmq.ConsumerConfig, name string, verdict func() error)) {
 	for kindName, kind := range pushConsumerKinds() {
 		for name, verdict := range handlerVerdicts() {
 			t.Run(kindName+"/"+name, func(t *testing.T) {
-				bubble(t, func(t *testing.T) { f(t, kind, name, verdict) })
+				rig.Bubble(t, func(t *testing.T) { f(t, kind, name, verdict) })
 			})
 		}
 	}
@@ -152,10 +149,10 @@ func TestAnOutcomeWaitsForAFullDisk(t *testing.T) {
 
 func TestARefusedDeadLetterNeverReturnsToAHandler(t *testing.T) {
 	t.Parallel()
-	for cause, refusal := range map[string]error{"no space": noSpace(), "another cause": protocol.Errorf(protocol.NoPermission, "refused")} {
+	for cause, refusal := range map[string]error{"no space": rig.NoSpace(), "another cause": protocol.Errorf(protocol.NoPermission, "refused")} {
 		for name, kind := range pushConsumerKinds() {
 			t.Run(cause+"/"+name, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				rig.Bubble(t, func(t *testing.T) {
 					kind.BatchSize = 2
 					r := newOutcomeRig(t, kind, 6)
 					backs := r.refuse(protocol.CodeConsumerSendMsgBack, refusal)
@@ -179,13 +176,13 @@ func TestWaitingOutcomesProbeAFullBrokerOncePerSecond(t *testing.T) {
 	t.Parallel()
 	for name, kind := range pushConsumerKinds() {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				if kind.Orderly {
 					kind.Timings.OrderlySuspend = 10 * time.Millisecond
 				}
 				r := newOutcomeRig(t, kind, 300)
-				backs := r.refuse(protocol.CodeConsumerSendMsgBack, noSpace())
-				sends := r.refuse(protocol.CodeSendMessage, noSpace())
+				backs := r.refuse(protocol.CodeConsumerSendMsgBack, rig.NoSpace())
+				sends := r.refuse(protocol.CodeSendMessage, rig.NoSpace())
 				r.consume(handlerVerdicts()["DeadLetter"])
 				time.Sleep(10 * time.Second)
 				before := backs.Hits()
@@ -194,7 +191,7 @@ func TestWaitingOutcomesProbeAFullBrokerOncePerSecond(t *testing.T) {
 				assert.Zero(t, sends.Hits(), "the body would not fit either")
 				backs.Remove()
 				time.Sleep(2 * time.Second)
-				assert.Len(t, queueContent(t, r.c, queue("%DLQ%G", "broker-a", 0)), r.sent)
+				assert.Len(t, rig.QueueContent(t, r.c, rig.Queue("%DLQ%G", "broker-a", 0)), r.sent)
 				r.requireFinished("DeadLetter")
 			})
 		})
@@ -205,24 +202,24 @@ func TestWaitingOutcomesLeaveRoomForOtherQueues(t *testing.T) {
 	t.Parallel()
 	for name, kind := range map[string]pocketmq.ConsumerConfig{"pulls": {}, "orderly": {Orderly: true}, "POP": {Pop: true}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"bad": 1, "good": 1}})
-				c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Err: noSpace()})
-				c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Topic: "%RETRY%G", Err: noSpace()})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"bad": 1, "good": 1}})
+				c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Err: rig.NoSpace()})
+				c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Topic: "%RETRY%G", Err: rig.NoSpace()})
 				var consumed atomic.Int64
-				kind.Group, kind.Subscriptions, kind.Concurrency, kind.MaxCachedTotal = "G", all("bad", "good"), 1, 64<<10
+				kind.Group, kind.Subscriptions, kind.Concurrency, kind.MaxCachedTotal = "G", rig.All("bad", "good"), 1, 64<<10
 				kind.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 					if m.Topic == "bad" {
-						return pocketmq.DeadLetter(errTrial)
+						return pocketmq.DeadLetter(rig.ErrTrial)
 					}
 					consumed.Add(1)
 					return nil
 				})
-				consumer(t, c, kind)
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				rig.Consumer(t, c, kind)
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				for _, topic := range []string{"bad", "good"} {
 					for range 200 {
-						require.NoError(t, second(p.Send(t.Context(), text(topic, "%s", strings.Repeat("x", 1000)))))
+						require.NoError(t, rig.ErrorOf(p.Send(t.Context(), rig.Text(topic, "%s", strings.Repeat("x", 1000)))))
 					}
 					time.Sleep(5 * time.Second)
 				}
@@ -233,14 +230,14 @@ func TestWaitingOutcomesLeaveRoomForOtherQueues(t *testing.T) {
 }
 
 func TestWaitingOutcomesSlowThePopsOfTheirQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newOutcomeRig(t, pocketmq.ConsumerConfig{Pop: true, Concurrency: 2, MaxCached: 40}, 500)
-		backs := r.refuse(protocol.CodeConsumerSendMsgBack, noSpace())
-		r.refuse(protocol.CodeSendMessage, noSpace())
+		backs := r.refuse(protocol.CodeConsumerSendMsgBack, rig.NoSpace())
+		r.refuse(protocol.CodeSendMessage, rig.NoSpace())
 		var calls atomic.Int64
 		r.consume(func() error {
 			calls.Add(1)
-			return pocketmq.DeadLetter(errTrial)
+			return pocketmq.DeadLetter(rig.ErrTrial)
 		})
 		time.Sleep(20 * time.Second)
 		assert.InDelta(t, 70, calls.Load(), 20, "MaxCached, and then one pop per second")
@@ -259,7 +256,7 @@ func TestAReadOnlyBrokerStoresTheOutcomesOfItsMessages(t *testing.T) {
 		r.requireFinished(name)
 		assert.LessOrEqual(t, backs.Hits(), r.sent)
 		if pulls := !kind.Pop && !kind.Orderly && !kind.LiteTopics; pulls && name == "error" {
-			assert.Len(t, queueContent(t, r.c, queue("%RETRY%G", "broker-a", 0)), r.sent)
+			assert.Len(t, rig.QueueContent(t, r.c, rig.Queue("%RETRY%G", "broker-a", 0)), r.sent)
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const orderedCallOverdue = "an ordered call has exceeded ConsumeTimeout"
@@ -30,8 +31,8 @@ type hungInOrder struct {
 }
 
 func startHungInOrder(t *testing.T, cfg pocketmq.ConsumerConfig) *hungInOrder {
-	h := &hungInOrder{c: run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}), release: make(chan struct{})}
-	cfg.Group, cfg.Subscriptions = "G", all("T")
+	h := &hungInOrder{c: rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}), release: make(chan struct{})}
+	cfg.Group, cfg.Subscriptions = "G", rig.All("T")
 	cfg.Logger = slog.New(slog.NewTextHandler(&h.log, nil))
 	cfg.Handler = pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
 		h.calls.Add(1)
@@ -45,7 +46,7 @@ func startHungInOrder(t *testing.T, cfg pocketmq.ConsumerConfig) *hungInOrder {
 		return errors.New("too late")
 	})
 	h.cfg = cfg
-	h.co = consumer(t, h.c, cfg)
+	h.co = rig.Consumer(t, h.c, cfg)
 	h.send(t, "first")
 	h.send(t, "hung")
 	require.EqualValues(t, 2, h.calls.Load())
@@ -104,7 +105,7 @@ func TestAnOrderlyCallThatAResetHasPassedDoesNotKeepItsQueueLocked(t *testing.T)
 		require.NoError(t, h.c.Admin().SkipBacklog(t.Context(), "G", "T"))
 		time.Sleep(time.Second)
 		h.cfg.InstanceName = "a" // it gets the only queue
-		other := consumer(t, h.c, h.cfg)
+		other := rig.Consumer(t, h.c, h.cfg)
 		time.Sleep(5 * time.Second)
 		h.send(t, "next")
 		assert.EqualValues(t, 1, other.Status().Consumed)

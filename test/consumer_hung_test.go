@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const allOverdue = "every worker is in a call that has exceeded ConsumeTimeout"
@@ -22,7 +23,7 @@ const allOverdue = "every worker is in a call that has exceeded ConsumeTimeout"
 type hungJobs struct {
 	c       *pocketmq.Cluster
 	co      *pocketmq.Consumer
-	healthy inbox
+	healthy rig.Inbox
 	log     logText
 
 	mu            sync.Mutex // guards the rest
@@ -38,8 +39,8 @@ func untilCancelled(ctx context.Context, _ *pocketmq.MessageExt) error {
 
 // startHungJobs sends that many hung jobs.
 func startHungJobs(t *testing.T, cfg pocketmq.ConsumerConfig, hung int, hang hangingCall) *hungJobs {
-	j := &hungJobs{c: run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})}
-	cfg.Group, cfg.Subscriptions = "G", all("T")
+	j := &hungJobs{c: rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})}
+	cfg.Group, cfg.Subscriptions = "G", rig.All("T")
 	cfg.Logger = slog.New(slog.NewTextHandler(&j.log, nil))
 	cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 		j.count(1)
@@ -47,12 +48,12 @@ func startHungJobs(t *testing.T, cfg pocketmq.ConsumerConfig, hung int, hang han
 		if strings.HasPrefix(string(msgs[0].Body), "hung") {
 			return hang(ctx, msgs[0])
 		}
-		j.healthy.put("", msgs)
+		j.healthy.Put("", msgs)
 		return nil
 	}
-	j.co = consumer(t, j.c, cfg)
+	j.co = rig.Consumer(t, j.c, cfg)
 	for i := range hung {
-		mqtest.Publish(t, j.c, text("T", "hung %d", i))
+		mqtest.Publish(t, j.c, rig.Text("T", "hung %d", i))
 	}
 	return j
 }
@@ -66,16 +67,16 @@ func (j *hungJobs) count(n int) {
 
 // sendHealthy sends a job every 10 minutes for d, and returns the longest wait of one.
 func (j *hungJobs) sendHealthy(t *testing.T, d time.Duration) (longest time.Duration) {
-	before := len(j.healthy.arrivals())
+	before := len(j.healthy.Arrivals())
 	jobs := int(d / (10 * time.Minute))
 	for range jobs {
-		mqtest.Publish(t, j.c, text("T", "healthy"))
+		mqtest.Publish(t, j.c, rig.Text("T", "healthy"))
 		time.Sleep(10 * time.Minute)
 	}
-	arrivals := j.healthy.arrivals()[before:]
+	arrivals := j.healthy.Arrivals()[before:]
 	require.Len(t, arrivals, jobs)
 	for _, a := range arrivals {
-		longest = max(longest, a.at.Sub(a.msg.BornTime))
+		longest = max(longest, a.At.Sub(a.Msg.BornTime))
 	}
 	return longest
 }
@@ -83,7 +84,7 @@ func (j *hungJobs) sendHealthy(t *testing.T, d time.Duration) (longest time.Dura
 func withPullsAndPop(t *testing.T, f func(t *testing.T, pop bool)) {
 	t.Parallel()
 	for _, pop := range []bool{false, true} {
-		t.Run(fmt.Sprint("Pop ", pop), func(t *testing.T) { bubble(t, func(t *testing.T) { f(t, pop) }) })
+		t.Run(fmt.Sprint("Pop ", pop), func(t *testing.T) { rig.Bubble(t, func(t *testing.T) { f(t, pop) }) })
 	}
 }
 
@@ -146,19 +147,19 @@ func TestAHungJobSucceedsOnceItsCauseIsGone(t *testing.T) {
 
 func TestALongCallIsNotCancelledAfterAnEarlierFailure(t *testing.T) {
 	withPullsAndPop(t, func(t *testing.T, pop bool) {
-		var finished inbox
+		var finished rig.Inbox
 		startHungJobs(t, pocketmq.ConsumerConfig{Pop: pop}, 1, func(ctx context.Context, m *pocketmq.MessageExt) error {
 			if m.ReconsumeTimes == 0 {
-				return errTrial
+				return rig.ErrTrial
 			}
 			err := succeedAfter(40*time.Minute)(ctx, "")
 			if err == nil {
-				finished.put("", []*pocketmq.MessageExt{m})
+				finished.Put("", []*pocketmq.MessageExt{m})
 			}
 			return err
 		})
 		time.Sleep(41 * time.Minute)
-		assert.Equal(t, []string{"hung 0"}, finished.bodies())
+		assert.Equal(t, []string{"hung 0"}, finished.Bodies())
 	})
 }
 

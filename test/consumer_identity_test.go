@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // No client is started, so nothing is dialled.
@@ -39,30 +40,30 @@ func TestClientIDHasTheHostAddressOverTCP(t *testing.T) {
 }
 
 func TestOffsetFileIsFoundAfterClientIPIsSet(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
 		cfg := pocketmq.ConsumerConfig{
 			Group: "g", InstanceName: "one", Model: pocketmq.Broadcasting, OffsetDir: t.TempDir(),
-			From: pocketmq.FromFirstOffset, Subscriptions: all("T"), Handler: in.handler(""),
+			From: pocketmq.FromFirstOffset, Subscriptions: rig.All("T"), Handler: in.Handler(""),
 		}
 		for i, ip := range []string{"", "192.0.2.7", "192.0.2.7"} {
 			sendNumbered(t, p, i, 1, int64(i))
 			cfg.ClientIP = ip
-			co := consumer(t, c, cfg)
+			co := rig.Consumer(t, c, cfg)
 			time.Sleep(time.Second)
 			require.NoError(t, co.Close())
 			assert.FileExists(t, filepath.Join(cfg.OffsetDir, co.ClientID(), "g", "offsets.json"))
 		}
-		assert.Equal(t, numbered(0, 3), in.bodies())
+		assert.Equal(t, rig.NumberedBodies(0, 3), in.Bodies())
 	})
 }
 
 func TestBrokerReportsOneClientIDOnTwoLiveConnections(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{OnEvent: events.add})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{OnEvent: events.Add})
 		beat := func(conns ...protocol.BrokerConn) {
 			for _, conn := range conns {
 				_, err := conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: "one", Consumers: []protocol.ConsumerData{{Group: "g"}}})
@@ -70,12 +71,12 @@ func TestBrokerReportsOneClientIDOnTwoLiveConnections(t *testing.T) {
 			}
 			time.Sleep(30 * time.Second)
 		}
-		older, newer := dial(t, c, "broker-a"), dial(t, c, "broker-a")
+		older, newer := rig.Dial(t, c, "broker-a"), rig.Dial(t, c, "broker-a")
 		beat(older, newer, older) // the last was in flight
 		beat(newer)
-		assert.Empty(t, eventsOf[pocketmq.DuplicateClient](&events), "a client that has reconnected looks like this")
+		assert.Empty(t, rig.EventsOf[pocketmq.DuplicateClient](&events), "a client that has reconnected looks like this")
 		beat(older, newer, older)
-		reports := eventsOf[pocketmq.DuplicateClient](&events)
+		reports := rig.EventsOf[pocketmq.DuplicateClient](&events)
 		require.Len(t, reports, 1)
 		assert.Equal(t, []any{"g", "one", 2}, []any{reports[0].Group, reports[0].Client, len(reports[0].Addrs)})
 	})

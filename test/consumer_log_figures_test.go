@@ -13,22 +13,23 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // logOfFailures runs a consumer of that many messages for d. It returns the log, with each held-back
 // record but no summary of the last interval, and the number of dead letters. The default handler fails.
 func logOfFailures(t *testing.T, cfg pocketmq.ConsumerConfig, messages int, d time.Duration) (*logText, int) {
-	c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 	for range messages {
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", LiteTopic: "k", Body: []byte("x")})
 	}
 	log := new(logText)
-	cfg.Group, cfg.Subscriptions = "G", all("T")
+	cfg.Group, cfg.Subscriptions = "G", rig.All("T")
 	cfg.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	if cfg.Handler == nil {
 		cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return errors.New("bad") }
 	}
-	consumer(t, c, cfg)
+	rig.Consumer(t, c, cfg)
 	time.Sleep(d)
 	return log, len(mqtest.DeadLetters(t, c, "G"))
 }

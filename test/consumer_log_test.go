@@ -16,6 +16,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // occurrences counts the records of a log that contain a phrase, with those that they sum up.
@@ -40,15 +41,15 @@ func TestAnOutageIsSummedUpInTheLog(t *testing.T) {
 	for kind, cfg := range consumerKinds {
 		for name, fail := range failures {
 			t.Run(kind+"/"+name, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				rig.Bubble(t, func(t *testing.T) {
 					var log logText
 					var calls atomic.Int64
 					logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-					c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Logger: logger})
+					c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Logger: logger})
 					cfg := cfg
-					cfg.Group, cfg.Subscriptions, cfg.MaxReconsume = "G", all("T"), 2
+					cfg.Group, cfg.Subscriptions, cfg.MaxReconsume = "G", rig.All("T"), 2
 					cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return fail(calls.Add(1)) }
-					co := consumer(t, c, cfg)
+					co := rig.Consumer(t, c, cfg)
 					for i := range 100 {
 						publishRange(t, c, cfg, i, i+1)
 						time.Sleep(6 * time.Second)
@@ -65,17 +66,17 @@ func TestAnOutageIsSummedUpInTheLog(t *testing.T) {
 }
 
 func TestANewErrorIsLoggedAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var log logText
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "G", Subscriptions: all("T"), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "G", Subscriptions: rig.All("T"), Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				return pocketmq.RetryIn(errors.New(string(msgs[0].Body)), time.Hour)
 			},
 		})
 		send := func(body string) int {
-			mqtest.Publish(t, c, text("T", "%s", body))
+			mqtest.Publish(t, c, rig.Text("T", "%s", body))
 			time.Sleep(time.Second)
 			return log.count(body)
 		}

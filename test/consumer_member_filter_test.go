@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestEachMemberIsFilteredByItsOwnSubscription(t *testing.T) {
@@ -23,24 +24,24 @@ func TestEachMemberIsFilteredByItsOwnSubscription(t *testing.T) {
 		"all and SQL":  {{}, pocketmq.SQL("TAGS = 'old'")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var events eventLog
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, OnEvent: events.add})
-				p := producer(t, c, pocketmq.ProducerConfig{})
-				var in inbox
+			rig.Bubble(t, func(t *testing.T) {
+				var events rig.EventLog
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, OnEvent: events.Add})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+				var in rig.Inbox
 				for i, name := range []string{"x", "y"} {
-					consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: name, Subscriptions: map[string]pocketmq.Filter{"T": filters[i]}, Handler: in.handler(name)})
+					rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: name, Subscriptions: map[string]pocketmq.Filter{"T": filters[i]}, Handler: in.Handler(name)})
 					time.Sleep(time.Second)
 				}
-				require.NotEmpty(t, eventsOf[pocketmq.SubscriptionsDiffer](&events))
+				require.NotEmpty(t, rig.EventsOf[pocketmq.SubscriptionsDiffer](&events))
 				for i := range 60 {
 					for id := range 2 {
-						_, err := p.SendTo(t.Context(), queue("T", "broker-a", id), &pocketmq.Message{Topic: "T", Tag: "new", Body: fmt.Append(nil, i)})
+						_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", id), &pocketmq.Message{Topic: "T", Tag: "new", Body: fmt.Append(nil, i)})
 						require.NoError(t, err)
 					}
 					time.Sleep(time.Second)
 				}
-				assert.Equal(t, numbers(60), in.bodies(), "x gets those of its queue, y none")
+				assert.Equal(t, rig.Numbers(60), in.Bodies(), "x gets those of its queue, y none")
 			})
 		})
 	}
@@ -49,9 +50,9 @@ func TestEachMemberIsFilteredByItsOwnSubscription(t *testing.T) {
 // Official clients name no filter in their pulls, and keep a long poll open when they
 // subscribe again.
 func TestPullsWithoutAFilterFollowTheHeartbeatsOfTheirConnection(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1, "U": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1, "U": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		declare := func(conn protocol.BrokerConn, id, topic, sql string, version int64) {
 			_, err := conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: id, Consumers: []protocol.ConsumerData{{
 				Group: "g", Subscriptions: []protocol.Subscription{{Topic: topic, Expression: sql, ExpressionType: "SQL92", Version: version}},
@@ -82,7 +83,7 @@ func TestPullsWithoutAFilterFollowTheHeartbeatsOfTheirConnection(t *testing.T) {
 		}
 		send("a")
 		send("b")
-		x, y, reconnected := dial(t, c, "broker-a"), dial(t, c, "broker-a"), dial(t, c, "broker-a")
+		x, y, reconnected := rig.Dial(t, c, "broker-a"), rig.Dial(t, c, "broker-a"), rig.Dial(t, c, "broker-a")
 		declare(x, "x", "T", "TAGS = 'a'", 1)
 		declare(y, "y", "T", "TAGS = 'b'", 5)
 		gets(x, "SQL92", 0, 1, "a")

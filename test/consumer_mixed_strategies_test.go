@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/rebalance"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // risksAbout returns the texts of a cluster's risks that contain a phrase.
@@ -23,19 +24,19 @@ func risksAbout(c *pocketmq.Cluster, phrase string) (texts []string) {
 }
 
 func sendToFourQueues(t *testing.T, c *pocketmq.Cluster, namespace string) {
-	p := producer(t, c, pocketmq.ProducerConfig{Namespace: namespace})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Namespace: namespace})
 	for id := range 4 {
-		require.NoError(t, second(p.SendTo(t.Context(), queue("T", "broker-a", id), text("T", "x"))))
+		require.NoError(t, rig.ErrorOf(p.SendTo(t.Context(), rig.Queue("T", "broker-a", id), rig.Text("T", "x"))))
 	}
 }
 
 func TestABrokerWarnsOfQueuesThatMixedStrategiesLeaveUnread(t *testing.T) {
-	eachInBubble(t, map[string]string{"plain": "", "namespace": "ns"}, func(t *testing.T, namespace string) {
-		var log warningLines
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "ns%T": 4}, Logger: log.logger()})
+	rig.EachInBubble(t, map[string]string{"plain": "", "namespace": "ns"}, func(t *testing.T, namespace string) {
+		var log rig.WarningLines
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "ns%T": 4}, Logger: log.Logger()})
 		for instance, strategy := range map[string]rebalance.Strategy{"one": rebalance.Averagely, "two": rebalance.AveragelyByCircle} {
-			consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "g", Namespace: namespace, InstanceName: instance, Strategy: strategy, Subscriptions: all("T"), Handler: new(inbox).handler(""),
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "g", Namespace: namespace, InstanceName: instance, Strategy: strategy, Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler(""),
 			})
 		}
 		time.Sleep(time.Second)
@@ -50,20 +51,20 @@ func TestABrokerWarnsOfQueuesThatMixedStrategiesLeaveUnread(t *testing.T) {
 }
 
 func TestStuckHandlersAndRebalancesCauseNoWarningOfUnreadQueues(t *testing.T) {
-	eachInBubble(t, map[string]pocketmq.ConsumerConfig{
+	rig.EachInBubble(t, map[string]pocketmq.ConsumerConfig{
 		"pulls": {}, "orderly": {Orderly: true}, "POP": {Pop: true}, "namespace": {Namespace: "ns"}, "broadcasting": {Model: pocketmq.Broadcasting},
 	}, func(t *testing.T, cfg pocketmq.ConsumerConfig) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "ns%T": 4}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "ns%T": 4}})
 		release := make(chan struct{})
 		defer close(release)
-		cfg.Group, cfg.Subscriptions = "g", all("T")
+		cfg.Group, cfg.Subscriptions = "g", rig.All("T")
 		cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error {
 			<-release
 			return nil
 		}
 		for _, instance := range []string{"b", "c", "a"} { // b regains a queue whose handler still runs
 			cfg.InstanceName = instance
-			consumer(t, c, cfg)
+			rig.Consumer(t, c, cfg)
 			sendToFourQueues(t, c, cfg.Namespace)
 			time.Sleep(3 * time.Minute)
 		}

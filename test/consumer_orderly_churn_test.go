@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // orderBook checks the handler calls of an orderly group. begin has the rules.
@@ -118,10 +119,10 @@ func (b *orderBook) check(t *testing.T, seed uint64) {
 
 func TestOrderlyMembersJoinLeaveAndDieAndQueuesStayInOrder(t *testing.T) {
 	t.Parallel()
-	for i := range rounds(3) {
+	for i := range rig.Rounds(3) {
 		seed := testenv.Seed(t)
 		t.Run(fmt.Sprint("run ", i), func(t *testing.T) {
-			bubble(t, func(t *testing.T) { orderlyChurn(t, seed) })
+			rig.Bubble(t, func(t *testing.T) { orderlyChurn(t, seed) })
 		})
 	}
 }
@@ -132,8 +133,8 @@ func TestOrderlyMembersJoinLeaveAndDieAndQueuesStayInOrder(t *testing.T) {
 func orderlyChurn(t *testing.T, seed uint64) {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	brokers := []string{"broker-a", "broker-b", "broker-c"}
-	c := run(t, pocketmq.ClusterConfig{Groups: groups(brokers...), Topics: map[string]int{"T": 4}})
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(brokers...), Topics: map[string]int{"T": 4}})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	book := newOrderBook(seed, false)
 	queues := queuesOf(4, brokers...)
 	names := 0
@@ -141,7 +142,7 @@ func orderlyChurn(t *testing.T, seed uint64) {
 	join := func() {
 		names++
 		co, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
-			Group: "g", InstanceName: fmt.Sprint("m", names), Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset,
+			Group: "g", InstanceName: fmt.Sprint("m", names), Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset,
 			BatchSize: 1 + rnd.IntN(3), Concurrency: 4, Handler: book.handler(fmt.Sprint("m", names)),
 		})
 		require.NoError(t, err, "seed %d", seed)
@@ -156,7 +157,7 @@ func orderlyChurn(t *testing.T, seed uint64) {
 	sent := 0
 	send := func(n int) {
 		for range n {
-			_, err := p.SendTo(t.Context(), queues[rnd.IntN(len(queues))], text("T", "%d", sent))
+			_, err := p.SendTo(t.Context(), queues[rnd.IntN(len(queues))], rig.Text("T", "%d", sent))
 			require.NoError(t, err)
 			sent++
 		}
@@ -181,12 +182,12 @@ func orderlyChurn(t *testing.T, seed uint64) {
 			co := members[rnd.IntN(len(members))]
 			broker := brokers[rnd.IntN(3)] + "/0"
 			if rnd.IntN(2) == 0 {
-				links(t, c).Cut(co.ClientID(), broker)
+				rig.Links(t, c).Cut(co.ClientID(), broker)
 			} else {
-				links(t, c).Drop(co.ClientID(), broker)
+				rig.Links(t, c).Drop(co.ClientID(), broker)
 			}
 			time.Sleep(time.Duration(rnd.IntN(20_000)) * time.Millisecond)
-			links(t, c).HealAll()
+			rig.Links(t, c).HealAll()
 			settled = time.Now().Add(pullTimeout + pullRetry + lockRetry)
 		}
 		time.Sleep(time.Duration(rnd.IntN(15_000)) * time.Millisecond)
@@ -216,15 +217,15 @@ func TestOrderlyHandoversLoseNothingAndRepeatNothing(t *testing.T) {
 	t.Parallel()
 	seed := testenv.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
-	c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	book := newOrderBook(seed, true)
 	queues := queuesOf(4, "broker-a", "broker-b")
 	const messages = 600
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		for i := range messages {
-			_, err := p.SendTo(context.Background(), queues[i%len(queues)], text("T", "%d", i))
+			_, err := p.SendTo(context.Background(), queues[i%len(queues)], rig.Text("T", "%d", i))
 			assert.NoError(t, err)
 		}
 	})
@@ -239,7 +240,7 @@ func TestOrderlyHandoversLoseNothingAndRepeatNothing(t *testing.T) {
 			continue
 		}
 		co, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset,
+			Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset,
 			BatchSize: 1 + rnd.IntN(3), Concurrency: 4, Handler: book.handler(fmt.Sprint("m", i)),
 		})
 		require.NoError(t, err, "seed %d", seed)

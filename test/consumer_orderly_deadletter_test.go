@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func deadLetters(t testing.TB, c *pocketmq.Cluster, group string) []string {
@@ -22,7 +23,7 @@ func deadLetters(t testing.TB, c *pocketmq.Cluster, group string) []string {
 	if _, err := c.Admin().Route(t.Context(), "%DLQ%"+group); err != nil {
 		return nil
 	}
-	return bodiesOf(queueContent(t, c, queue("%DLQ%"+group, "broker-a", 0)))
+	return rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("%DLQ%"+group, "broker-a", 0)))
 }
 
 func TestOrderlyMessageBecomesADeadLetterBeforeTheNextIsDelivered(t *testing.T) {
@@ -31,14 +32,14 @@ func TestOrderlyMessageBecomesADeadLetterBeforeTheNextIsDelivered(t *testing.T) 
 		max, attempts, batch int
 	}{{pocketmq.NoRetries, 1, 1}, {1, 2, 1}, {3, 4, 1}, {2, 3, 3}} {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				q := queue("T", "broker-a", 0)
-				sendAll(t, producer(t, c, pocketmq.ProducerConfig{}), q, "A", "B", "C")
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				q := rig.Queue("T", "broker-a", 0)
+				sendAll(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), q, "A", "B", "C")
 				s := sequence{fail: failing("A", 100)}
 				begin := time.Now()
-				co := consumer(t, c, pocketmq.ConsumerConfig{
-					Group: "g", Subscriptions: all("T"), Orderly: true, BatchSize: tc.batch, MaxReconsume: tc.max,
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+					Group: "g", Subscriptions: rig.All("T"), Orderly: true, BatchSize: tc.batch, MaxReconsume: tc.max,
 					From: pocketmq.FromFirstOffset, Handler: s.handler("1"),
 				})
 				time.Sleep(30 * time.Second)
@@ -66,15 +67,15 @@ func TestOrderlyMessageBecomesADeadLetterBeforeTheNextIsDelivered(t *testing.T) 
 }
 
 func TestOrderlyHandlersReportDoneAndDeadLetters(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		q := queue("T", "broker-a", 0)
-		sendAll(t, producer(t, c, pocketmq.ProducerConfig{}), q, "0", "1", "2", "3", "4", "5")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		q := rig.Queue("T", "broker-a", 0)
+		sendAll(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), q, "0", "1", "2", "3", "4", "5")
 		var mu sync.Mutex // guards calls
 		var calls [][]string
 		seen := func() [][]string { mu.Lock(); defer mu.Unlock(); return slices.Clone(calls) }
-		consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), Orderly: true, BatchSize: 3, From: pocketmq.FromFirstOffset,
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), Orderly: true, BatchSize: 3, From: pocketmq.FromFirstOffset,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				var bodies []string
 				for _, m := range msgs {
@@ -97,27 +98,27 @@ func TestOrderlyHandlersReportDoneAndDeadLetters(t *testing.T) {
 		begin := time.Now()
 		time.Sleep(500 * time.Millisecond)
 		assert.Equal(t, [][]string{{"0", "1", "2"}}, seen())
-		sleepUntil(begin.Add(time.Second))
+		rig.SleepUntil(begin.Add(time.Second))
 		assert.Equal(t, [][]string{{"0", "1", "2"}, {"2", "3", "4"}, {"5"}}, seen(), "2 was consumed, 3 and 4 are dead, 5 follows at once")
 		assert.Equal(t, []string{"3", "4"}, deadLetters(t, c, "g"))
-		sleepUntil(begin.Add(2 * time.Second))
+		rig.SleepUntil(begin.Add(2 * time.Second))
 		assert.Len(t, seen(), 4, "the level of RetryAfter does not count")
 		assert.Equal(t, int64(6), committedSoon(t, c, "g", q))
 	})
 }
 
 func TestADeadLetterThatNoBrokerTakesStaysAndHoldsItsQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		q := queue("T", "broker-a", 0)
-		sendAll(t, producer(t, c, pocketmq.ProducerConfig{}), q, "A", "B")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		q := rig.Queue("T", "broker-a", 0)
+		sendAll(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), q, "A", "B")
 		refuse := []*pocketmq.FaultHandle{
 			c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Err: pocketmq.ErrBrokerBusy}),
 			c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: pocketmq.ErrBrokerBusy}),
 		}
 		s := sequence{fail: failing("A", 100)}
-		consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), Orderly: true, MaxReconsume: 1, From: pocketmq.FromFirstOffset, Handler: s.handler("1"),
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), Orderly: true, MaxReconsume: 1, From: pocketmq.FromFirstOffset, Handler: s.handler("1"),
 		})
 		time.Sleep(10500 * time.Millisecond)
 		assert.Equal(t, []string{"A", "A"}, s.bodies(), "no handler gets it a third time, nothing passes it")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // sequence records what handlers get, in order, and that no queue has two at
@@ -113,7 +114,7 @@ func failing(body string, n int) func(*pocketmq.MessageExt) error {
 func sendAll(t testing.TB, p *pocketmq.Producer, q pocketmq.MessageQueue, bodies ...string) {
 	t.Helper()
 	for _, body := range bodies {
-		_, err := p.SendTo(t.Context(), q, text(q.Topic, "%s", body))
+		_, err := p.SendTo(t.Context(), q, rig.Text(q.Topic, "%s", body))
 		require.NoError(t, err)
 	}
 }
@@ -134,17 +135,17 @@ func TestAFailedMessageStaysInPlaceUntilItSucceeds(t *testing.T) {
 	t.Parallel()
 	for _, batch := range []int{1, 3} {
 		t.Run(fmt.Sprint("batches of ", batch), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				q := queue("T", "broker-a", 0)
-				sendAll(t, producer(t, c, pocketmq.ProducerConfig{}), q, "A", "B", "C")
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				q := rig.Queue("T", "broker-a", 0)
+				sendAll(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), q, "A", "B", "C")
 				s := sequence{fail: failing("A", 3)}
 				begin := time.Now()
-				consumer(t, c, pocketmq.ConsumerConfig{
-					Group: "g", Subscriptions: all("T"), Orderly: true, BatchSize: batch, From: pocketmq.FromFirstOffset, Handler: s.handler("1"),
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{
+					Group: "g", Subscriptions: rig.All("T"), Orderly: true, BatchSize: batch, From: pocketmq.FromFirstOffset, Handler: s.handler("1"),
 				})
 				for attempt := range 4 {
-					sleepUntil(begin.Add(time.Duration(attempt) * time.Second))
+					rig.SleepUntil(begin.Add(time.Duration(attempt) * time.Second))
 					if attempt < 3 {
 						assert.LessOrEqual(t, committed(t, c, "g", q), int64(0), "the committed offset stays at A")
 						calls := s.all()
@@ -158,7 +159,7 @@ func TestAFailedMessageStaysInPlaceUntilItSucceeds(t *testing.T) {
 				} else {
 					assert.Equal(t, []string{"A", "B", "C", "A", "B", "C", "A", "B", "C", "A", "B", "C"}, s.bodies())
 				}
-				sleepUntil(begin.Add(6 * time.Second))
+				rig.SleepUntil(begin.Add(6 * time.Second))
 				assert.Equal(t, int64(3), committed(t, c, "g", q))
 				assert.Empty(t, s.overlaps())
 			})
@@ -167,21 +168,21 @@ func TestAFailedMessageStaysInPlaceUntilItSucceeds(t *testing.T) {
 }
 
 func TestStoppedOrderlyConsumerReleasesItsQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var s sequence
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset}
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset}
 		cfg.Handler = s.handler("1")
-		first := consumer(t, c, cfg)
+		first := rig.Consumer(t, c, cfg)
 		for id := range 4 {
-			sendAll(t, p, queue("T", "broker-a", id), "x", "y")
+			sendAll(t, p, rig.Queue("T", "broker-a", id), "x", "y")
 		}
 		synctest.Wait()
 		g, _ := c.Broker("broker-a", 0).Group("g")
 		assert.True(t, g.Orderly)
 		require.Len(t, g.Locks, 4)
-		assert.Equal(t, first.ClientID(), g.Locks[queue("T", "broker-a", 3)])
+		assert.Equal(t, first.ClientID(), g.Locks[rig.Queue("T", "broker-a", 3)])
 
 		require.NoError(t, first.Shutdown(t.Context()))
 		g, _ = c.Broker("broker-a", 0).Group("g")
@@ -190,9 +191,9 @@ func TestStoppedOrderlyConsumerReleasesItsQueues(t *testing.T) {
 
 		begin := time.Now()
 		cfg.Handler = s.handler("2")
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		for id := range 4 {
-			sendAll(t, p, queue("T", "broker-a", id), "z")
+			sendAll(t, p, rig.Queue("T", "broker-a", id), "z")
 		}
 		synctest.Wait()
 		assert.Equal(t, begin, time.Now())
@@ -209,25 +210,25 @@ func TestStoppedOrderlyConsumerReleasesItsQueues(t *testing.T) {
 // connections break, and hear no more of it.
 func vanish(t testing.TB, c *pocketmq.Cluster, co *pocketmq.Consumer) {
 	t.Helper()
-	links(t, c).Cut(co.ClientID(), "*")
+	rig.Links(t, c).Cut(co.ClientID(), "*")
 	assert.NoError(t, co.Close())
-	links(t, c).HealAll()
+	rig.Links(t, c).HealAll()
 }
 
 func TestAfterACrashTheFailedMessageIsFirstAgain(t *testing.T) {
 	t.Parallel()
 	for _, batch := range []int{1, 3} {
 		t.Run(fmt.Sprint("batches of ", batch), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				q := queue("T", "broker-a", 0)
-				sendAll(t, producer(t, c, pocketmq.ProducerConfig{}), q, "A", "B", "C")
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				q := rig.Queue("T", "broker-a", 0)
+				sendAll(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), q, "A", "B", "C")
 				s := sequence{fail: failing("A", 3)}
 				cfg := pocketmq.ConsumerConfig{
-					Group: "g", InstanceName: "one", Subscriptions: all("T"), Orderly: true, BatchSize: batch,
+					Group: "g", InstanceName: "one", Subscriptions: rig.All("T"), Orderly: true, BatchSize: batch,
 					From: pocketmq.FromFirstOffset, Handler: s.handler("1"),
 				}
-				first := consumer(t, c, cfg)
+				first := rig.Consumer(t, c, cfg)
 				time.Sleep(1500 * time.Millisecond)
 				require.Len(t, s.all(), 2)
 				vanish(t, c, first)
@@ -235,7 +236,7 @@ func TestAfterACrashTheFailedMessageIsFirstAgain(t *testing.T) {
 				require.Len(t, s.all(), 2)
 
 				cfg.Handler = s.handler("2")
-				consumer(t, c, cfg) // the same client: its lock is there still
+				rig.Consumer(t, c, cfg) // the same client: its lock is there still
 				time.Sleep(10 * time.Second)
 				calls := s.all()
 				assert.Equal(t, "A", calls[2].bodies[0])
@@ -250,59 +251,59 @@ func TestAfterACrashTheFailedMessageIsFirstAgain(t *testing.T) {
 }
 
 func TestTheLocksOfADeadMemberExpire(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var s sequence
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset}
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset}
 		cfg.Handler = s.handler("1")
-		first := consumer(t, c, cfg)
+		first := rig.Consumer(t, c, cfg)
 		begin := time.Now()
 		cfg.Handler = s.handler("2")
-		sleepUntil(begin.Add(45 * time.Second)) // the last renewal was at 40
+		rig.SleepUntil(begin.Add(45 * time.Second)) // the last renewal was at 40
 		vanish(t, c, first)
-		second := consumer(t, c, cfg)
+		second := rig.Consumer(t, c, cfg)
 		assert.Equal(t, begin.Add(45*time.Second), time.Now(), "Start does not wait for locks")
 		for id := range 4 {
-			sendAll(t, p, queue("T", "broker-a", id), "x")
+			sendAll(t, p, rig.Queue("T", "broker-a", id), "x")
 		}
-		sleepUntil(begin.Add(100 * time.Second))
+		rig.SleepUntil(begin.Add(100 * time.Second))
 		assert.Empty(t, s.all(), "60 s old is not older than 60 s")
 		assert.Empty(t, second.Assignment())
-		sleepUntil(begin.Add(101 * time.Second))
+		rig.SleepUntil(begin.Add(101 * time.Second))
 		assert.Len(t, s.all(), 4)
 		assert.Len(t, second.Assignment(), 4)
 	})
 }
 
 func TestARevokedQueueIsUnlockedWhenItsHandlerHasReturned(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		s := sequence{work: 30 * time.Second}
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset}
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset}
 		cfg.Handler = s.handler("1")
-		first := consumer(t, c, cfg)
+		first := rig.Consumer(t, c, cfg)
 		for id := range 2 {
-			sendAll(t, p, queue("T", "broker-a", id), "x", "y")
+			sendAll(t, p, rig.Queue("T", "broker-a", id), "x", "y")
 		}
 		begin := time.Now()
 		time.Sleep(5 * time.Second)
 		cfg.Handler = s.handler("2")
-		second := consumer(t, c, cfg)
+		second := rig.Consumer(t, c, cfg)
 		synctest.Wait()
 		assert.Len(t, first.Assignment(), 1)
 		assert.Empty(t, second.Assignment(), "the handler of the other member runs")
-		moved := queue("T", "broker-a", 0)
+		moved := rig.Queue("T", "broker-a", 0)
 		if first.Assignment()[0] == moved {
-			moved = queue("T", "broker-a", 1)
+			moved = rig.Queue("T", "broker-a", 1)
 		}
-		sleepUntil(begin.Add(30*time.Second - 1))
+		rig.SleepUntil(begin.Add(30*time.Second - 1))
 		assert.Len(t, s.all(), 2)
 		g, _ := c.Broker("broker-a", 0).Group("g")
 		assert.Equal(t, first.ClientID(), g.Locks[moved], "renewed while the handler runs")
 
-		sleepUntil(begin.Add(31 * time.Second))
+		rig.SleepUntil(begin.Add(31 * time.Second))
 		assert.Equal(t, []pocketmq.MessageQueue{moved}, second.Assignment(), "one RebalanceRetry later at most")
 		assert.Equal(t, int64(1), committed(t, c, "g", moved), "what the handler finished counts")
 		time.Sleep(2 * time.Minute)
@@ -318,25 +319,25 @@ func TestARevokedQueueIsUnlockedWhenItsHandlerHasReturned(t *testing.T) {
 }
 
 func TestShutdownKeepsAQueueLockedWhileItsHandlerRuns(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		s := sequence{work: 3 * time.Minute}
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset}
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset}
 		cfg.Handler = s.handler("1")
-		first := consumer(t, c, cfg)
-		sendAll(t, p, queue("T", "broker-a", 0), "x", "y")
+		first := rig.Consumer(t, c, cfg)
+		sendAll(t, p, rig.Queue("T", "broker-a", 0), "x", "y")
 		cfg.Handler = s.handler("2")
 		begin := time.Now()
 		time.Sleep(time.Second)
-		second := consumer(t, c, cfg)
+		second := rig.Consumer(t, c, cfg)
 		assert.Empty(t, second.Assignment())
 		done := make(chan error)
 		go func() { done <- first.Shutdown(context.Background()) }()
-		sleepUntil(begin.Add(3*time.Minute - 1))
+		rig.SleepUntil(begin.Add(3*time.Minute - 1))
 		assert.Len(t, s.all(), 1, "the other one does not get it, 60 s or not")
 		assert.NoError(t, <-done)
-		sleepUntil(begin.Add(3*time.Minute + time.Second))
+		rig.SleepUntil(begin.Add(3*time.Minute + time.Second))
 		calls := s.all()
 		require.Len(t, calls, 2)
 		assert.Equal(t, []string{"y"}, calls[1].bodies)
@@ -346,15 +347,15 @@ func TestShutdownKeepsAQueueLockedWhileItsHandlerRuns(t *testing.T) {
 }
 
 func TestCloseDoesNotUnlockAQueueWhoseHandlerRuns(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		stuck := make(chan struct{})
-		first := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset, CloseTimeout: time.Second,
+		first := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset, CloseTimeout: time.Second,
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { <-stuck; return nil },
 		})
-		q := queue("T", "broker-a", 1)
+		q := rig.Queue("T", "broker-a", 1)
 		sendAll(t, p, q, "x")
 		synctest.Wait()
 		assert.ErrorIs(t, first.Close(), pocketmq.ErrHandlersRunning)
@@ -366,19 +367,19 @@ func TestCloseDoesNotUnlockAQueueWhoseHandlerRuns(t *testing.T) {
 }
 
 func TestRenewedLocksNeverPauseAndARefusedOneStopsBeforeTheNextMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{
 			LockExpire: time.Second, LockClientLife: 300 * time.Millisecond, LockRenew: 100 * time.Millisecond,
 		}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
 		s := sequence{work: 50 * time.Millisecond}
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("1")})
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("1")})
 		begin := time.Now()
 		for i := range 50 {
 			sendAll(t, p, q, fmt.Sprint(i))
 		}
-		sleepUntil(begin.Add(1500*time.Millisecond - 1))
+		rig.SleepUntil(begin.Add(1500*time.Millisecond - 1))
 		calls := s.all()
 		require.Len(t, calls, 30)
 		for i := 1; i < len(calls); i++ {
@@ -386,10 +387,10 @@ func TestRenewedLocksNeverPauseAndARefusedOneStopsBeforeTheNextMessage(t *testin
 		}
 
 		// Another client steals the lock. Renewals come at multiples of 100 ms.
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		unlock(t, conn, "g", co.ClientID(), q)
 		require.Len(t, lock(t, conn, "g", "thief", q), 1)
-		sleepUntil(begin.Add(1500 * time.Millisecond))
+		rig.SleepUntil(begin.Add(1500 * time.Millisecond))
 		stolen := len(s.all())
 		assert.LessOrEqual(t, stolen, 31)
 		for range 20 { // the thief renews it
@@ -431,29 +432,29 @@ func TestOrderlyStartsNoHandlerOnALockOfALostBroker(t *testing.T) {
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		},
 		"connection lost": func(t *testing.T, c *pocketmq.Cluster, co *pocketmq.Consumer) {
-			links(t, c).Cut("broker-a/0", co.ClientID())
-			links(t, c).HealAll()
+			rig.Links(t, c).Cut("broker-a/0", co.ClientID())
+			rig.Links(t, c).HealAll()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
-				p := producer(t, c, pocketmq.ProducerConfig{})
-				q := queue("T", "broker-a", 0)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+				q := rig.Queue("T", "broker-a", 0)
 				s := sequence{work: time.Second}
-				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("1")})
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("1")})
 				begin := time.Now()
 				sendAll(t, p, q, "0", "1", "2", "3", "4")
-				sleepUntil(begin.Add(2500 * time.Millisecond))
+				rig.SleepUntil(begin.Add(2500 * time.Millisecond))
 				require.Len(t, s.all(), 3)
 
 				lose(t, c, co)
 				// Another member is faster.
-				conn := dial(t, c, "broker-a")
+				conn := rig.Dial(t, c, "broker-a")
 				got := lock(t, conn, "g", co.ClientID(), q) // of the current holder
 				unlock(t, conn, "g", co.ClientID(), got...)
 				require.Len(t, lock(t, conn, "g", "other", q), 1)
-				sleepUntil(begin.Add(30 * time.Second))
+				rig.SleepUntil(begin.Add(30 * time.Second))
 				assert.Len(t, s.all(), 3, "only the running handler continued")
 				unlock(t, conn, "g", "other", q)
 				time.Sleep(10 * time.Second)
@@ -465,20 +466,20 @@ func TestOrderlyStartsNoHandlerOnALockOfALostBroker(t *testing.T) {
 }
 
 func TestOrderlyResumesAtOnceAfterABrokersRestart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Dir: t.TempDir()})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Dir: t.TempDir()})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		s := sequence{work: 100 * time.Millisecond}
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("1")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("1")})
 		for i := range 60 {
-			sendAll(t, p, queue("T", "broker-a", i%2), fmt.Sprint(i))
+			sendAll(t, p, rig.Queue("T", "broker-a", i%2), fmt.Sprint(i))
 		}
 		time.Sleep(time.Second)
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		at := time.Now()
 		time.Sleep(10 * time.Second)
-		next := map[pocketmq.MessageQueue]int{queue("T", "broker-a", 0): 0, queue("T", "broker-a", 1): 1}
+		next := map[pocketmq.MessageQueue]int{rig.Queue("T", "broker-a", 0): 0, rig.Queue("T", "broker-a", 1): 1}
 		for _, call := range s.all() {
 			require.Equal(t, []string{fmt.Sprint(next[call.queue])}, call.bodies, "in order, each once")
 			next[call.queue] += 2
@@ -491,46 +492,46 @@ func TestOrderlyResumesAtOnceAfterABrokersRestart(t *testing.T) {
 }
 
 func TestUnsubscribeReleasesTheQueuesAfterTheRunningHandler(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "U": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "U": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		s := sequence{work: 10 * time.Second}
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T", "U"), Orderly: true, From: pocketmq.FromFirstOffset}
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T", "U"), Orderly: true, From: pocketmq.FromFirstOffset}
 		cfg.Handler = s.handler("1")
-		first := consumer(t, c, cfg)
+		first := rig.Consumer(t, c, cfg)
 		for id := range 4 {
-			sendAll(t, p, queue("T", "broker-a", id), "x", "y")
+			sendAll(t, p, rig.Queue("T", "broker-a", id), "x", "y")
 		}
 		begin := time.Now()
 		time.Sleep(time.Second)
 		require.NoError(t, first.Unsubscribe(t.Context(), "T"))
 		assert.Equal(t, begin.Add(10*time.Second), time.Now(), "when the handlers have returned")
-		assert.Equal(t, []pocketmq.MessageQueue{queue("U", "broker-a", 0)}, first.Assignment())
+		assert.Equal(t, []pocketmq.MessageQueue{rig.Queue("U", "broker-a", 0)}, first.Assignment())
 		g, _ := c.Broker("broker-a", 0).Group("g")
-		assert.Equal(t, map[pocketmq.MessageQueue]string{queue("U", "broker-a", 0): first.ClientID()}, g.Locks)
+		assert.Equal(t, map[pocketmq.MessageQueue]string{rig.Queue("U", "broker-a", 0): first.ClientID()}, g.Locks)
 
 		// Another process takes over, as in a deployment that splits topics.
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		for id := range 4 {
-			assert.Len(t, lock(t, conn, "g", "other", queue("T", "broker-a", id)), 1)
-			assert.Equal(t, int64(1), committed(t, c, "g", queue("T", "broker-a", id)))
+			assert.Len(t, lock(t, conn, "g", "other", rig.Queue("T", "broker-a", id)), 1)
+			assert.Equal(t, int64(1), committed(t, c, "g", rig.Queue("T", "broker-a", id)))
 		}
 		assert.Len(t, s.all(), 4)
 	})
 }
 
 func TestOrderlyBroadcastTakesNoLocksAndKeepsOrder(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		locks := c.Inject(pocketmq.Fault{Code: protocol.CodeLockQueues})
 		seen := [2]sequence{{fail: failing("1", 2), work: time.Millisecond}, {work: time.Millisecond}}
 		for i := range seen {
-			consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "g", Subscriptions: all("T"), Model: pocketmq.Broadcasting, Orderly: true, From: pocketmq.FromFirstOffset, Handler: seen[i].handler(fmt.Sprint(i)),
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "g", Subscriptions: rig.All("T"), Model: pocketmq.Broadcasting, Orderly: true, From: pocketmq.FromFirstOffset, Handler: seen[i].handler(fmt.Sprint(i)),
 			})
 		}
-		q := queue("T", "broker-a", 0)
+		q := rig.Queue("T", "broker-a", 0)
 		sendAll(t, p, q, "0", "1", "2")
 		time.Sleep(10 * time.Second)
 		assert.Equal(t, []string{"0", "1", "1", "1", "2"}, seen[0].bodies())
@@ -543,14 +544,14 @@ func TestOrderlyBroadcastTakesNoLocksAndKeepsOrder(t *testing.T) {
 }
 
 func TestOrderlyConcurrencyBoundsHandlersOverAllQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 8}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 8}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		s := sequence{work: time.Second}
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, Concurrency: 3, BatchSize: 4, Handler: s.handler("1")})
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Orderly: true, Concurrency: 3, BatchSize: 4, Handler: s.handler("1")})
 		begin := time.Now()
 		for id := range 8 {
-			sendAll(t, p, queue("T", "broker-a", id), "a", "b", "c", "d", "e", "f")
+			sendAll(t, p, rig.Queue("T", "broker-a", id), "a", "b", "c", "d", "e", "f")
 		}
 		time.Sleep(500 * time.Millisecond)
 		assert.Equal(t, 3, co.Status().Running)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/rebalance"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // holdings returns each consumer's queues, by client id.
@@ -65,7 +66,7 @@ func queuesOf(n int, brokers ...string) []pocketmq.MessageQueue {
 	var out []pocketmq.MessageQueue
 	for _, b := range brokers {
 		for id := range n {
-			out = append(out, queue("T", b, id))
+			out = append(out, rig.Queue("T", b, id))
 		}
 	}
 	slices.SortFunc(out, pocketmq.MessageQueue.Compare)
@@ -84,12 +85,12 @@ func TestLiveAssignmentsAreThoseOfTheReferenceAlgorithm(t *testing.T) {
 		"11 queues on one broker":      {[]string{"broker-a"}, 11, 3, []int{4, 4, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups(tc.brokers...), Topics: map[string]int{"T": tc.queues}})
-				var in inbox
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(tc.brokers...), Topics: map[string]int{"T": tc.queues}})
+				var in rig.Inbox
 				var cs []*pocketmq.Consumer
 				for i := range tc.consumers {
-					cs = append(cs, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler(fmt.Sprint(i))}))
+					cs = append(cs, rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler(fmt.Sprint(i))}))
 				}
 				synctest.Wait()
 				queues := queuesOf(tc.queues, tc.brokers...)
@@ -112,22 +113,22 @@ func TestLiveAssignmentsAreThoseOfTheReferenceAlgorithm(t *testing.T) {
 }
 
 func TestMoreConsumersThanQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		var in rig.Inbox
 		var cs []*pocketmq.Consumer
 		for i := range 6 {
-			cs = append(cs, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler(fmt.Sprint(i))}))
+			cs = append(cs, rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler(fmt.Sprint(i))}))
 		}
 		synctest.Wait()
 		assert.Equal(t, []int{1, 1, 1, 1, 0, 0}, sizes(cs))
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 40 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		synctest.Wait()
-		assert.Equal(t, numbers(40), in.bodies())
+		assert.Equal(t, rig.Numbers(40), in.Bodies())
 
 		holder := slices.IndexFunc(cs, func(co *pocketmq.Consumer) bool { return len(co.Assignment()) == 1 })
 		require.NoError(t, cs[holder].Shutdown(t.Context()))
@@ -143,31 +144,31 @@ func TestMoreConsumersThanQueues(t *testing.T) {
 }
 
 func TestTwoDefaultConsumersOfOneProcessAreTwoMembers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		var in inbox
-		a := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("a")})
-		b := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("b")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		var in rig.Inbox
+		a := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("a")})
+		b := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("b")})
 		synctest.Wait()
 		assert.NotEqual(t, a.ClientID(), b.ClientID())
 		assert.Len(t, a.Assignment(), 2)
 		assert.Len(t, b.Assignment(), 2)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 100 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		synctest.Wait()
-		assert.Equal(t, numbers(100), in.bodies(), "once each")
+		assert.Equal(t, rig.Numbers(100), in.Bodies(), "once each")
 	})
 }
 
 func TestEqualInstanceNamesOfOneGroupAreRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		var in inbox
-		cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "one", Subscriptions: all("T"), Handler: in.handler("a")}
-		first := consumer(t, c, cfg)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		var in rig.Inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "one", Subscriptions: rig.All("T"), Handler: in.Handler("a")}
+		first := rig.Consumer(t, c, cfg)
 		assert.Equal(t, "127.0.0.1@one", first.ClientID())
 
 		_, err := c.StartConsumer(t.Context(), cfg)
@@ -178,10 +179,10 @@ func TestEqualInstanceNamesOfOneGroupAreRefused(t *testing.T) {
 
 		other := cfg
 		other.Group = "h"
-		consumer(t, c, other) // another group may have the name
+		rig.Consumer(t, c, other) // another group may have the name
 
 		require.NoError(t, first.Close())
-		again := consumer(t, c, cfg) // and the group again once it is free
+		again := rig.Consumer(t, c, cfg) // and the group again once it is free
 		assert.Len(t, again.Assignment(), 4)
 
 		_, err = c.StartProducer(t.Context(), pocketmq.ProducerConfig{Group: "p", InstanceName: "one"})
@@ -208,26 +209,26 @@ func TestLiveAssignmentOfEveryStrategyEqualsItsPureResult(t *testing.T) {
 		rebalance.MachineRoomNearby(rebalance.Averagely, firstLetters{}),
 	} {
 		t.Run(s.Name(), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("r-a", "s-a", "t-a"), Topics: map[string]int{"T": 5}})
-				var in inbox
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("r-a", "s-a", "t-a"), Topics: map[string]int{"T": 5}})
+				var in rig.Inbox
 				var cs []*pocketmq.Consumer
 				for _, name := range []string{"r1", "r2", "s1"} {
-					cs = append(cs, consumer(t, c, pocketmq.ConsumerConfig{
-						Group: "g", InstanceName: name, Subscriptions: all("T"), Strategy: s, Handler: in.handler(name),
+					cs = append(cs, rig.Consumer(t, c, pocketmq.ConsumerConfig{
+						Group: "g", InstanceName: name, Subscriptions: rig.All("T"), Strategy: s, Handler: in.Handler(name),
 					}))
 				}
 				synctest.Wait()
 				queues := queuesOf(5, "r-a", "s-a", "t-a")
 				assert.Equal(t, expectedOf(t, s, cs, queues), holdings(cs))
 
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				for i := range 60 {
-					_, err := p.SendTo(t.Context(), queues[i%len(queues)], text("T", "%d", i))
+					_, err := p.SendTo(t.Context(), queues[i%len(queues)], rig.Text("T", "%d", i))
 					require.NoError(t, err)
 				}
 				synctest.Wait()
-				assert.Equal(t, numbers(60), in.bodies(), "once each")
+				assert.Equal(t, rig.Numbers(60), in.Bodies(), "once each")
 
 				require.NoError(t, cs[2].Shutdown(t.Context()))
 				cs = cs[:2]
@@ -239,48 +240,48 @@ func TestLiveAssignmentOfEveryStrategyEqualsItsPureResult(t *testing.T) {
 }
 
 func TestByConfigConsumersHoldTheirListsAndConsumeThem(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "U": 1}})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "U": 1}})
+		var in rig.Inbox
 		lists := [][]pocketmq.MessageQueue{
-			{queue("T", "broker-a", 0), queue("T", "broker-a", 3), queue("U", "broker-a", 0)},
-			{queue("T", "broker-a", 1), queue("T", "broker-a", 2)},
+			{rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 3), rig.Queue("U", "broker-a", 0)},
+			{rig.Queue("T", "broker-a", 1), rig.Queue("T", "broker-a", 2)},
 		}
 		for i, list := range lists {
-			co := consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "g", Subscriptions: all("T", "U"), Strategy: rebalance.ByConfig(list...), Handler: in.handler(fmt.Sprint(i)),
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "g", Subscriptions: rig.All("T", "U"), Strategy: rebalance.ByConfig(list...), Handler: in.Handler(fmt.Sprint(i)),
 			})
 			assert.Equal(t, list, co.Assignment())
 		}
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 40 {
-			_, err := p.Send(t.Context(), text([]string{"T", "T", "T", "U"}[i%4], "%d", i))
+			_, err := p.Send(t.Context(), rig.Text([]string{"T", "T", "T", "U"}[i%4], "%d", i))
 			require.NoError(t, err)
 		}
 		synctest.Wait()
-		assert.Equal(t, numbers(40), in.bodies())
+		assert.Equal(t, rig.Numbers(40), in.Bodies())
 	})
 }
 
 func TestQueuesAndBrokersAddedAtRunTimeAreConsumed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a")})
 		admin := c.Admin()
 		require.NoError(t, admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 4}))
-		var in inbox
+		var in rig.Inbox
 		cs := []*pocketmq.Consumer{
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("1")}),
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("2")}),
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("1")}),
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("2")}),
 		}
 		var want []string
 		sendToEach := func(step string) {
 			t.Helper()
-			p := producer(t, c, pocketmq.ProducerConfig{}) // with a fresh route
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{}) // with a fresh route
 			queues, err := p.Queues(t.Context(), "T")
 			require.NoError(t, err)
 			for _, q := range queues {
 				body := step + " " + q.String()
-				_, err := p.SendTo(t.Context(), q, text("T", "%s", body))
+				_, err := p.SendTo(t.Context(), q, rig.Text("T", "%s", body))
 				require.NoError(t, err)
 				want = append(want, body)
 			}
@@ -289,7 +290,7 @@ func TestQueuesAndBrokersAddedAtRunTimeAreConsumed(t *testing.T) {
 		consumed := func() {
 			t.Helper()
 			slices.Sort(want)
-			assert.Equal(t, want, in.bodies())
+			assert.Equal(t, want, in.Bodies())
 		}
 		synctest.Wait() // the first one has given up its half
 		sendToEach("4 queues")
@@ -318,25 +319,25 @@ func TestQueuesAndBrokersAddedAtRunTimeAreConsumed(t *testing.T) {
 
 // Churn must not lose anything, and after quiet each queue has one owner.
 func TestNothingIsLostWhileMembersJoinAndLeave(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
-		var in inbox
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("x")}
-		cs := []*pocketmq.Consumer{consumer(t, c, cfg), consumer(t, c, cfg)}
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
+		var in rig.Inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("x")}
+		cs := []*pocketmq.Consumer{rig.Consumer(t, c, cfg), rig.Consumer(t, c, cfg)}
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		const n = 2000
 		sent := make(chan struct{})
 		go func() {
 			defer close(sent)
 			for i := range n {
-				_, err := p.Send(context.Background(), text("T", "%d", i))
+				_, err := p.Send(context.Background(), rig.Text("T", "%d", i))
 				assert.NoError(t, err)
 				time.Sleep(time.Millisecond)
 			}
 		}()
 		for i := range 20 {
 			time.Sleep(50 * time.Millisecond)
-			extra := consumer(t, c, cfg)
+			extra := rig.Consumer(t, c, cfg)
 			time.Sleep(50 * time.Millisecond)
 			if i%2 == 0 {
 				require.NoError(t, extra.Close())
@@ -347,8 +348,8 @@ func TestNothingIsLostWhileMembersJoinAndLeave(t *testing.T) {
 		<-sent
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		got := in.bodies()
-		assert.Equal(t, numbers(n), slices.Compact(got), "duplicates are allowed, gaps are not")
+		got := in.Bodies()
+		assert.Equal(t, rig.Numbers(n), slices.Compact(got), "duplicates are allowed, gaps are not")
 		assert.Equal(t, expected(t, cs, queuesOf(4, "broker-a", "broker-b")), holdings(cs))
 		for b := range c.Brokers() {
 			g, ok := b.Group("g")

@@ -20,14 +20,15 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var errFails = errors.New("the handler fails")
 
-// failing records every message under the given name, and fails those for which verdict has an error.
-func (b *inbox) failing(who string, verdict func(m *pocketmq.MessageExt) error) func(context.Context, []*pocketmq.MessageExt) error {
+// failingHandler records every message under the given name, and fails those for which verdict has an error.
+func failingHandler(b *rig.Inbox, who string, verdict func(m *pocketmq.MessageExt) error) func(context.Context, []*pocketmq.MessageExt) error {
 	return func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-		b.put(who, msgs)
+		b.Put(who, msgs)
 		for _, m := range msgs {
 			if err := verdict(m); err != nil {
 				return err
@@ -37,31 +38,23 @@ func (b *inbox) failing(who string, verdict func(m *pocketmq.MessageExt) error) 
 	}
 }
 
-// of returns the arrivals of one body.
-func (b *inbox) of(body string) []arrival {
-	var out []arrival
-	for _, a := range b.arrivals() {
-		if string(a.msg.Body) == body {
+// arrivalsOf returns the arrivals of one body.
+func arrivalsOf(b *rig.Inbox, body string) []rig.Arrival {
+	var out []rig.Arrival
+	for _, a := range b.Arrivals() {
+		if string(a.Msg.Body) == body {
 			out = append(out, a)
 		}
 	}
 	return out
 }
 
-// sendNow sends a message and returns its id.
-func sendNow(t testing.TB, p *pocketmq.Producer, m *pocketmq.Message) string {
-	t.Helper()
-	res, err := p.Send(t.Context(), m)
-	require.NoError(t, err)
-	return res.MsgID
-}
-
 func TestFailedMessageIsRedeliveredAtEachLevelAndThenDeadLettered(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.failing("c", func(m *pocketmq.MessageExt) error {
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: failingHandler(&in, "c", func(m *pocketmq.MessageExt) error {
 			switch {
 			case string(m.Body) != "bad":
 				return nil
@@ -70,10 +63,10 @@ func TestFailedMessageIsRedeliveredAtEachLevelAndThenDeadLettered(t *testing.T) 
 			}
 			return errFails
 		})})
-		m := text("T", "bad")
+		m := rig.Text("T", "bad")
 		m.Tag, m.Keys, m.Flag, m.Properties = "tag", []string{"k1", "k2"}, 7, map[string]string{"p": "v"}
-		id := sendNow(t, p, m)
-		sendNow(t, p, text("T", "good"))
+		id := rig.SendNow(t, p, m)
+		rig.SendNow(t, p, rig.Text("T", "good"))
 		sent := time.Now()
 		time.Sleep(6 * time.Hour) // all levels together are 4 h 46 min
 		synctest.Wait()
@@ -86,27 +79,27 @@ func TestFailedMessageIsRedeliveredAtEachLevelAndThenDeadLettered(t *testing.T) 
 			want = append(want, at)
 		}
 		var got []time.Duration
-		for i, a := range in.of("bad") {
-			got = append(got, a.at.Sub(sent))
-			assert.Equal(t, i, a.msg.ReconsumeTimes)
-			assert.Equal(t, "T", a.msg.Topic)
-			assert.Equal(t, id, a.msg.MsgID)
-			assert.Equal(t, "tag", a.msg.Tag)
-			assert.Equal(t, []string{"k1", "k2"}, a.msg.Keys)
-			assert.Equal(t, int32(7), a.msg.Flag)
-			assert.Equal(t, map[string]string{"p": "v"}, a.msg.Properties)
-			assert.Zero(t, a.msg.DelayLevel)
+		for i, a := range arrivalsOf(&in, "bad") {
+			got = append(got, a.At.Sub(sent))
+			assert.Equal(t, i, a.Msg.ReconsumeTimes)
+			assert.Equal(t, "T", a.Msg.Topic)
+			assert.Equal(t, id, a.Msg.MsgID)
+			assert.Equal(t, "tag", a.Msg.Tag)
+			assert.Equal(t, []string{"k1", "k2"}, a.Msg.Keys)
+			assert.Equal(t, int32(7), a.Msg.Flag)
+			assert.Equal(t, map[string]string{"p": "v"}, a.Msg.Properties)
+			assert.Zero(t, a.Msg.DelayLevel)
 			if i > 0 {
-				assert.Equal(t, "%RETRY%g", a.msg.Queue.Topic)
+				assert.Equal(t, "%RETRY%g", a.Msg.Queue.Topic)
 			}
 		}
 		assert.Equal(t, want, got, "1 + 16 attempts")
-		assert.Len(t, in.of("good"), 1)
+		assert.Len(t, arrivalsOf(&in, "good"), 1)
 		assert.Equal(t, pocketmq.ConsumerStatus{Received: 18, Consumed: 1, Failed: 17, SentBack: 17}, co.Status())
 
-		letters := queueContent(t, c, queue("%DLQ%g", "broker-a", 0))
+		letters := rig.QueueContent(t, c, rig.Queue("%DLQ%g", "broker-a", 0))
 		require.Len(t, letters, 1, "exactly one copy")
-		assert.Equal(t, stored{body: "bad", key: "k1", id: id}, letters[0])
+		assert.Equal(t, rig.Stored{Body: "bad", Key: "k1", ID: id}, letters[0])
 		g, _ := c.Broker("broker-a", 0).Group("g")
 		for _, l := range g.Queues {
 			assert.Zero(t, l.Lag, "%v", l.Queue)
@@ -118,25 +111,25 @@ func TestFailedMessageIsRedeliveredAtEachLevelAndThenDeadLettered(t *testing.T) 
 }
 
 func TestADeadLetterIsReadableAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), MaxReconsume: 1,
-			Handler: in.failing("c", func(*pocketmq.MessageExt) error { return pocketmq.RetryAfter(errFails, 18) })})
-		m := text("T", "x")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), MaxReconsume: 1,
+			Handler: failingHandler(&in, "c", func(*pocketmq.MessageExt) error { return pocketmq.RetryAfter(errFails, 18) })})
+		m := rig.Text("T", "x")
 		m.Keys = []string{"k"}
-		id := sendNow(t, p, m)
+		id := rig.SendNow(t, p, m)
 		time.Sleep(2*time.Hour - 1)
 		synctest.Wait()
-		assert.Len(t, in.arrivals(), 1, "2 h are level 18")
+		assert.Len(t, in.Arrivals(), 1, "2 h are level 18")
 		time.Sleep(time.Nanosecond)
 		synctest.Wait()
-		assert.Len(t, in.arrivals(), 2)
-		assert.Equal(t, []stored{{body: "x", key: "k", id: id}}, queueContent(t, c, queue("%DLQ%g", "broker-a", 0)))
+		assert.Len(t, in.Arrivals(), 2)
+		assert.Equal(t, []rig.Stored{{Body: "x", Key: "k", ID: id}}, rig.QueueContent(t, c, rig.Queue("%DLQ%g", "broker-a", 0)))
 		time.Sleep(3 * time.Hour) // the last level is 2 h
-		assert.Len(t, in.arrivals(), 2)
-		assert.Len(t, queueContent(t, c, queue("%DLQ%g", "broker-a", 0)), 1)
+		assert.Len(t, in.Arrivals(), 2)
+		assert.Len(t, rig.QueueContent(t, c, rig.Queue("%DLQ%g", "broker-a", 0)), 1)
 	})
 }
 
@@ -162,18 +155,18 @@ func TestHandlerErrorsControlRetries(t *testing.T) {
 		"wrapped by the user's error": {fmt.Errorf("order 7: %w", pocketmq.RetryAfter(errFails, 1)), 1, []time.Duration{time.Second}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{})
-				var in inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), MaxReconsume: tc.max,
-					Handler: in.failing("c", func(*pocketmq.MessageExt) error {
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+				var in rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), MaxReconsume: tc.max,
+					Handler: failingHandler(&in, "c", func(*pocketmq.MessageExt) error {
 						if tc.err == nil {
 							panic("a bug")
 						}
 						return tc.err
 					})})
-				sendNow(t, p, text("T", "x"))
+				rig.SendNow(t, p, rig.Text("T", "x"))
 				sent := time.Now()
 				last := time.Duration(0)
 				if n := len(tc.again); n > 0 {
@@ -182,8 +175,8 @@ func TestHandlerErrorsControlRetries(t *testing.T) {
 				time.Sleep(last)
 				synctest.Wait()
 				var got []time.Duration
-				for _, a := range in.arrivals()[1:] {
-					got = append(got, a.at.Sub(sent))
+				for _, a := range in.Arrivals()[1:] {
+					got = append(got, a.At.Sub(sent))
 				}
 				assert.Equal(t, tc.again, got)
 				want := 0
@@ -194,10 +187,10 @@ func TestHandlerErrorsControlRetries(t *testing.T) {
 				if err != nil {
 					assert.ErrorIs(t, err, pocketmq.ErrNoRoute)
 				}
-				assert.EqualValues(t, want, g[queue("%DLQ%g", "broker-a", 0)].MaxOffset)
+				assert.EqualValues(t, want, g[rig.Queue("%DLQ%g", "broker-a", 0)].MaxOffset)
 				if tc.dead || len(tc.again) == 0 {
 					time.Sleep(3 * time.Hour) // the last level is 2 h
-					assert.Len(t, in.arrivals(), 1+len(tc.again), "nothing is redelivered")
+					assert.Len(t, in.Arrivals(), 1+len(tc.again), "nothing is redelivered")
 				}
 			})
 		})
@@ -205,16 +198,16 @@ func TestHandlerErrorsControlRetries(t *testing.T) {
 }
 
 func TestTheFirstMessagesOfABatchMayBeDone(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 8 {
-			sendNow(t, p, text("T", "%d", i))
+			rig.SendNow(t, p, rig.Text("T", "%d", i))
 		}
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), BatchSize: 8, From: pocketmq.FromFirstOffset,
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), BatchSize: 8, From: pocketmq.FromFirstOffset,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-				in.put("c", msgs)
+				in.Put("c", msgs)
 				if msgs[0].ReconsumeTimes == 0 {
 					return pocketmq.Done(5, errFails)
 				}
@@ -226,17 +219,17 @@ func TestTheFirstMessagesOfABatchMayBeDone(t *testing.T) {
 			if i >= 5 {
 				want = 2
 			}
-			assert.Len(t, in.of(fmt.Sprint(i)), want, "message %d", i)
+			assert.Len(t, arrivalsOf(&in, fmt.Sprint(i)), want, "message %d", i)
 		}
 		assert.Equal(t, pocketmq.ConsumerStatus{Received: 11, Consumed: 8, Failed: 3, SentBack: 3}, co.Status())
 	})
 }
 
 func TestOffsetPassesAFailedMessageOnlyWhenABrokerHasIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
 		back := c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Group: "g", Err: errFails})
 		send := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Topic: "%RETRY%g", Err: errFails})
 		fails := func(m *pocketmq.MessageExt) error {
@@ -245,40 +238,40 @@ func TestOffsetPassesAFailedMessageOnlyWhenABrokerHasIt(t *testing.T) {
 			}
 			return nil
 		}
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.failing("1", fails)})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: failingHandler(&in, "1", fails)})
 		for i := range 10 {
-			_, err := p.SendTo(t.Context(), q, text("T", "%d", i))
+			_, err := p.SendTo(t.Context(), q, rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		time.Sleep(21 * time.Second)
 		synctest.Wait()
-		require.Len(t, in.of("3"), 5, "here again, every 5 s")
-		for i, a := range in.of("3") {
-			assert.Equal(t, i, a.msg.ReconsumeTimes)
+		require.Len(t, arrivalsOf(&in, "3"), 5, "here again, every 5 s")
+		for i, a := range arrivalsOf(&in, "3") {
+			assert.Equal(t, i, a.Msg.ReconsumeTimes)
 		}
-		assert.Len(t, in.of("9"), 1, "the others continue")
+		assert.Len(t, arrivalsOf(&in, "9"), 1, "the others continue")
 		assert.Equal(t, 5, back.Hits())
 		assert.Equal(t, 10, send.Hits(), "both brokers each time")
 		assert.Equal(t, int64(3), committed(t, c, "g", q))
 		require.NoError(t, co.Close())
 		assert.Equal(t, int64(3), committed(t, c, "g", q))
 
-		in2 := inbox{}
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in2.failing("2", fails)})
+		in2 := rig.Inbox{}
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: failingHandler(&in2, "2", fails)})
 		time.Sleep(10 * time.Second)
-		assert.NotEmpty(t, in2.of("3"), "after the restart it is there")
+		assert.NotEmpty(t, arrivalsOf(&in2, "3"), "after the restart it is there")
 		assert.Equal(t, int64(3), committed(t, c, "g", q))
-		n := len(in2.of("3"))
+		n := len(arrivalsOf(&in2, "3"))
 		time.Sleep(time.Second) // between two attempts, so that none meets only one of the faults
 		back.Remove()
 		send.Remove()
 		time.Sleep(16 * time.Second) // the next attempt here, and 10 s for the broker's
 		synctest.Wait()
 		assert.Equal(t, int64(10), committed(t, c, "g", q))
-		got := in2.of("3")
+		got := arrivalsOf(&in2, "3")
 		require.Greater(t, len(got), n)
-		assert.Equal(t, "%RETRY%g", got[len(got)-1].msg.Queue.Topic)
+		assert.Equal(t, "%RETRY%g", got[len(got)-1].Msg.Queue.Topic)
 	})
 }
 
@@ -289,31 +282,31 @@ func TestSendReplacesAFailedSendBack(t *testing.T) {
 		"never called": {Drop: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				fault.Code = protocol.CodeConsumerSendMsgBack
 				back := c.Inject(fault)
-				var in inbox
-				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), MaxReconsume: 2,
-					Handler: in.failing("c", func(*pocketmq.MessageExt) error { return errFails })})
+				var in rig.Inbox
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), MaxReconsume: 2,
+					Handler: failingHandler(&in, "c", func(*pocketmq.MessageExt) error { return errFails })})
 				send := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, From: co.ClientID()})
-				m := text("T", "x")
+				m := rig.Text("T", "x")
 				m.Keys = []string{"k"}
-				id := sendNow(t, p, m)
+				id := rig.SendNow(t, p, m)
 				time.Sleep(time.Hour)
 				synctest.Wait()
-				require.Len(t, in.arrivals(), 3)
-				for i, a := range in.arrivals() {
-					assert.Equal(t, i, a.msg.ReconsumeTimes)
-					assert.Equal(t, "T", a.msg.Topic)
-					assert.Equal(t, id, a.msg.MsgID)
-					assert.Equal(t, []string{"k"}, a.msg.Keys)
+				require.Len(t, in.Arrivals(), 3)
+				for i, a := range in.Arrivals() {
+					assert.Equal(t, i, a.Msg.ReconsumeTimes)
+					assert.Equal(t, "T", a.Msg.Topic)
+					assert.Equal(t, id, a.Msg.MsgID)
+					assert.Equal(t, []string{"k"}, a.Msg.Keys)
 				}
-				assert.Equal(t, []stored{{body: "x", key: "k", id: id}}, queueContent(t, c, queue("%DLQ%g", "broker-a", 0)))
+				assert.Equal(t, []rig.Stored{{Body: "x", Key: "k", ID: id}}, rig.QueueContent(t, c, rig.Queue("%DLQ%g", "broker-a", 0)))
 				assert.Equal(t, 3, back.Hits())
 				assert.Equal(t, 3, send.Hits(), "over the consumer's own connection")
-				assert.Equal(t, int64(1), committed(t, c, "g", queue("T", "broker-a", 0)))
+				assert.Equal(t, int64(1), committed(t, c, "g", rig.Queue("T", "broker-a", 0)))
 			})
 		})
 	}
@@ -331,15 +324,15 @@ func TestSendThatReplacesASendBackCreatesADeadLetterAtOnce(t *testing.T) {
 	} {
 		for _, killed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s killed=%v", name, killed), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-					p := producer(t, c, pocketmq.ProducerConfig{})
+				rig.Bubble(t, func(t *testing.T) {
+					c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+					p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 					if !killed {
 						c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Err: errFails})
 					}
-					var in inbox
-					consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), MaxReconsume: tc.max,
-						Handler: in.failing("c", func(m *pocketmq.MessageExt) error {
+					var in rig.Inbox
+					rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), MaxReconsume: tc.max,
+						Handler: failingHandler(&in, "c", func(m *pocketmq.MessageExt) error {
 							if killed && m.ReconsumeTimes == 0 {
 								time.Sleep(time.Millisecond) // virtual time advances only after the producer has its response
 								// A consumer that saw the new route would give up the queue, and leave the message to its broker.
@@ -350,18 +343,18 @@ func TestSendThatReplacesASendBackCreatesADeadLetterAtOnce(t *testing.T) {
 							}
 							return tc.err
 						})})
-					res, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
+					res, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 					require.NoError(t, err)
 					time.Sleep(3 * time.Hour) // the last level is 2 h
 					synctest.Wait()
-					assert.Len(t, in.arrivals(), 1, "no further attempt")
-					var letters []stored
+					assert.Len(t, in.Arrivals(), 1, "no further attempt")
+					var letters []rig.Stored
 					for _, broker := range []string{"broker-a", "broker-b"} {
 						if !killed || broker == "broker-b" {
 							letters = append(letters, lettersAt(t, c, broker)...)
 						}
 					}
-					assert.Equal(t, []stored{{body: "x", id: res.MsgID}}, letters, "exactly one copy")
+					assert.Equal(t, []rig.Stored{{Body: "x", ID: res.MsgID}}, letters, "exactly one copy")
 				})
 			})
 		}
@@ -370,36 +363,36 @@ func TestSendThatReplacesASendBackCreatesADeadLetterAtOnce(t *testing.T) {
 
 // lettersAt returns the dead letters of group g at one broker, none when it has no
 // such topic.
-func lettersAt(t testing.TB, c *pocketmq.Cluster, broker string) []stored {
+func lettersAt(t testing.TB, c *pocketmq.Cluster, broker string) []rig.Stored {
 	t.Helper()
 	route, err := c.Admin().Route(t.Context(), "%DLQ%g")
 	require.NoError(t, err)
 	for _, q := range route.Queues {
 		if q.BrokerName == broker {
-			return queueContent(t, c, queue("%DLQ%g", broker, 0))
+			return rig.QueueContent(t, c, rig.Queue("%DLQ%g", broker, 0))
 		}
 	}
 	return nil
 }
 
 func TestFailedMessageMayBeRedeliveredTwiceWhenTheResponseIsLost(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, DropReply: true, Times: 1})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.failing("c", func(m *pocketmq.MessageExt) error {
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: failingHandler(&in, "c", func(m *pocketmq.MessageExt) error {
 			if m.ReconsumeTimes == 0 {
 				return errFails
 			}
 			return nil
 		})})
-		id := sendNow(t, p, text("T", "x"))
+		id := rig.SendNow(t, p, rig.Text("T", "x"))
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		require.Len(t, in.arrivals(), 3, "one copy by the send-back, one by the send after it")
-		for _, a := range in.arrivals() {
-			assert.Equal(t, id, a.msg.MsgID, "handlers can tell")
+		require.Len(t, in.Arrivals(), 3, "one copy by the send-back, one by the send after it")
+		for _, a := range in.Arrivals() {
+			assert.Equal(t, id, a.Msg.MsgID, "handlers can tell")
 		}
 	})
 }
@@ -418,85 +411,85 @@ func TestRetriesSurviveTheirBrokerAndTheirConsumer(t *testing.T) {
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		},
 		"the consumer vanishes": func(t *testing.T, c *pocketmq.Cluster, co *pocketmq.Consumer) {
-			links(t, c).Drop(co.ClientID(), "*")
+			rig.Links(t, c).Drop(co.ClientID(), "*")
 		},
 		"the consumer is closed": func(t *testing.T, _ *pocketmq.Cluster, co *pocketmq.Consumer) {
 			require.NoError(t, co.Close())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
-				p := producer(t, c, pocketmq.ProducerConfig{})
-				var in inbox
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+				var in rig.Inbox
 				handler := func(who string) func(context.Context, []*pocketmq.MessageExt) error {
-					return in.failing(who, func(m *pocketmq.MessageExt) error {
+					return failingHandler(&in, who, func(m *pocketmq.MessageExt) error {
 						if m.ReconsumeTimes == 0 {
 							return errFails
 						}
 						return nil
 					})
 				}
-				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: handler("first")})
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: handler("first")})
 				for i := range 20 {
-					sendNow(t, p, text("T", "%d", i))
+					rig.SendNow(t, p, rig.Text("T", "%d", i))
 				}
 				synctest.Wait()
 				require.EqualValues(t, 20, co.Status().SentBack)
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: handler("second")})
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: handler("second")})
 				time.Sleep(6 * time.Second) // the offsets are committed
 				end(t, c, co)
 				time.Sleep(5 * time.Minute)
 				synctest.Wait()
 				again := make(map[string]bool)
-				for _, a := range in.arrivals() {
-					if a.msg.ReconsumeTimes > 0 {
-						again[string(a.msg.Body)] = true
+				for _, a := range in.Arrivals() {
+					if a.Msg.ReconsumeTimes > 0 {
+						again[string(a.Msg.Body)] = true
 					}
 				}
 				assert.Len(t, again, 20, "none is lost")
-				links(t, c).HealAll()
+				rig.Links(t, c).HealAll()
 			})
 		})
 	}
 }
 
 func TestAMessageIsSentBackWhenItsHandlerTakesTooLong(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
 		release := make(chan struct{})
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-			in.put("c", msgs)
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			in.Put("c", msgs)
 			if msgs[0].ReconsumeTimes == 0 {
 				<-release
 			}
 			return nil
 		}})
-		sendNow(t, p, text("T", "x"))
+		rig.SendNow(t, p, rig.Text("T", "x"))
 		sent := time.Now()
 		time.Sleep(15*time.Minute + 10*time.Second)
 		synctest.Wait()
-		require.Len(t, in.arrivals(), 2)
-		assert.Equal(t, 15*time.Minute+10*time.Second, in.arrivals()[1].at.Sub(sent))
-		assert.Equal(t, 1, in.arrivals()[1].msg.ReconsumeTimes)
-		assert.Equal(t, int64(1), committed(t, c, "g", queue("T", "broker-a", 0)))
+		require.Len(t, in.Arrivals(), 2)
+		assert.Equal(t, 15*time.Minute+10*time.Second, in.Arrivals()[1].At.Sub(sent))
+		assert.Equal(t, 1, in.Arrivals()[1].Msg.ReconsumeTimes)
+		assert.Equal(t, int64(1), committed(t, c, "g", rig.Queue("T", "broker-a", 0)))
 		close(release)
 		time.Sleep(time.Hour)
-		assert.Len(t, in.arrivals(), 2)
+		assert.Len(t, in.Arrivals(), 2)
 		assert.Equal(t, pocketmq.ConsumerStatus{Received: 2, Consumed: 1, Failed: 1, SentBack: 1}, co.Status())
 	})
 }
 
 func TestRetryQueuesAreInNoAssignment(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
 		var calls sync.Map
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}, OnEvent: events.add})
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}, OnEvent: events.Add})
 		var consumers []*pocketmq.Consumer
 		for range 3 {
-			consumers = append(consumers, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: nothing,
+			consumers = append(consumers, rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: nothing,
 				Strategy: queueWatcher(func(q pocketmq.MessageQueue) { calls.Store(q.Topic, true) })}))
 		}
 		time.Sleep(time.Minute)
@@ -508,7 +501,7 @@ func TestRetryQueuesAreInNoAssignment(t *testing.T) {
 			}
 		}
 		assert.Equal(t, 4, n)
-		for _, e := range eventsOf[pocketmq.Rebalanced](&events) {
+		for _, e := range rig.EventsOf[pocketmq.Rebalanced](&events) {
 			assert.Equal(t, "T", e.Topic)
 		}
 		calls.Range(func(topic, _ any) bool {
@@ -531,19 +524,19 @@ func (w queueWatcher) Allocate(group, self string, queues []pocketmq.MessageQueu
 }
 
 func TestAFailingMessageHasOnePendingCopyAfterEachShutdown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
 		var fails atomic.Int64
 		for i := range 4 {
-			sendNow(t, p, text("T", "%d", i))
+			rig.SendNow(t, p, rig.Text("T", "%d", i))
 		}
-		q, retry := queue("T", "broker-a", 0), queue("%RETRY%g", "broker-a", 0)
+		q, retry := rig.Queue("T", "broker-a", 0), rig.Queue("%RETRY%g", "broker-a", 0)
 		for cycle := range 5 {
-			co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset,
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset,
 				Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-					in.put("c", msgs)
+					in.Put("c", msgs)
 					time.Sleep(300 * time.Millisecond)
 					if string(msgs[0].Body) == "0" {
 						fails.Add(1)
@@ -556,30 +549,30 @@ func TestAFailingMessageHasOnePendingCopyAfterEachShutdown(t *testing.T) {
 			time.Sleep(time.Hour)
 			assert.EqualValues(t, cycle+1, fails.Load())
 			assert.EqualValues(t, 4, committed(t, c, "g", q))
-			assert.Len(t, queueContent(t, c, retry), cycle+1)
+			assert.Len(t, rig.QueueContent(t, c, retry), cycle+1)
 			assert.EqualValues(t, cycle, max(committed(t, c, "g", retry), 0), "one is pending")
 		}
 		for i := 1; i < 4; i++ {
-			assert.Len(t, in.of(fmt.Sprint(i)), 1, "finished messages are not redelivered")
+			assert.Len(t, arrivalsOf(&in, fmt.Sprint(i)), 1, "finished messages are not redelivered")
 		}
 	})
 }
 
 func TestGroupSettingsLimitTheRetries(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "two", MaxReconsume: 2}))
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "own", MaxReconsume: 2}))
-		var two, own inbox
+		var two, own rig.Inbox
 		fails := func(*pocketmq.MessageExt) error { return errFails }
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "two", Subscriptions: all("T"), Handler: two.failing("c", fails)})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "own", Subscriptions: all("T"), Handler: own.failing("c", fails), MaxReconsume: 4})
-		sendNow(t, p, text("T", "x"))
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "two", Subscriptions: rig.All("T"), Handler: failingHandler(&two, "c", fails)})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "own", Subscriptions: rig.All("T"), Handler: failingHandler(&own, "c", fails), MaxReconsume: 4})
+		rig.SendNow(t, p, rig.Text("T", "x"))
 		time.Sleep(3 * time.Hour) // the last level is 2 h
 		synctest.Wait()
-		assert.Len(t, two.arrivals(), 3)
-		assert.Len(t, own.arrivals(), 5, "a consumer's own maximum outweighs that of the group")
+		assert.Len(t, two.Arrivals(), 3)
+		assert.Len(t, own.Arrivals(), 5, "a consumer's own maximum outweighs that of the group")
 	})
 }
 
@@ -587,15 +580,15 @@ func TestGroupSettingsLimitTheRetries(t *testing.T) {
 // do send-backs: each message is consumed in the end, or is a dead letter.
 func TestNoFailedMessageIsLostInChurn(t *testing.T) {
 	t.Parallel()
-	for round := range rounds(3) {
+	for round := range rig.Rounds(3) {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
 			seed := testenv.Seed(t)
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				rnd := rand.New(rand.NewPCG(seed, 0))
 				var timings pocketmq.Timings
 				timings.DelayLevels = []time.Duration{time.Second, 2 * time.Second, 3 * time.Second, 5 * time.Second, 8 * time.Second}
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b", "broker-c"), Topics: map[string]int{"T": 4}, Dir: t.TempDir(), Timings: timings})
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b", "broker-c"), Topics: map[string]int{"T": 4}, Dir: t.TempDir(), Timings: timings})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				var mu sync.Mutex
 				consumed := make(map[string]int)
 				handler := func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
@@ -618,13 +611,13 @@ func TestNoFailedMessageIsLostInChurn(t *testing.T) {
 					mu.Lock()
 					batch := 1 + rnd.IntN(4)
 					mu.Unlock()
-					return consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: handler, BatchSize: batch, MaxReconsume: 3})
+					return rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: handler, BatchSize: batch, MaxReconsume: 3})
 				}
 				members := []*pocketmq.Consumer{join(), join()}
 				total := 0
 				for range 40 {
 					for range 25 {
-						if _, err := p.Send(t.Context(), text("T", "%d", total)); err == nil {
+						if _, err := p.Send(t.Context(), rig.Text("T", "%d", total)); err == nil {
 							total++
 						}
 					}
@@ -657,9 +650,9 @@ func TestNoFailedMessageIsLostInChurn(t *testing.T) {
 						time.Sleep(wait)
 						require.NoError(t, c.Restart(t.Context(), broker, 0))
 					case 6:
-						links(t, c).Cut(members[who].ClientID(), broker+"/0")
+						rig.Links(t, c).Cut(members[who].ClientID(), broker+"/0")
 						time.Sleep(wait)
-						links(t, c).HealAll()
+						rig.Links(t, c).HealAll()
 					}
 					time.Sleep(wait)
 				}
@@ -669,11 +662,11 @@ func TestNoFailedMessageIsLostInChurn(t *testing.T) {
 				for _, g := range []string{"broker-a", "broker-b", "broker-c"} {
 					stats, err := c.Admin().TopicStats(t.Context(), "%DLQ%g")
 					require.NoError(t, err)
-					if _, ok := stats[queue("%DLQ%g", g, 0)]; !ok {
+					if _, ok := stats[rig.Queue("%DLQ%g", g, 0)]; !ok {
 						continue
 					}
-					for _, s := range queueContent(t, c, queue("%DLQ%g", g, 0)) {
-						dead[s.body] = true
+					for _, s := range rig.QueueContent(t, c, rig.Queue("%DLQ%g", g, 0)) {
+						dead[s.Body] = true
 					}
 				}
 				mu.Lock()
@@ -700,8 +693,8 @@ func BenchmarkFailing(b *testing.B) {
 		b.Run(fmt.Sprintf("batch=%d", batch), func(b *testing.B) {
 			cfg := pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}}
 			cfg.Timings.DelayLevels = []time.Duration{time.Millisecond}
-			c := run(b, cfg)
-			p := producer(b, c, pocketmq.ProducerConfig{})
+			c := rig.Run(b, cfg)
+			p := rig.Producer(b, c, pocketmq.ProducerConfig{})
 			for i := 0; i < b.N; i += 100 {
 				ms := make([]*pocketmq.Message, min(100, b.N-i))
 				for j := range ms {
@@ -713,7 +706,7 @@ func BenchmarkFailing(b *testing.B) {
 			count := newCounter()
 			b.ReportAllocs()
 			b.ResetTimer()
-			consumer(b, c, pocketmq.ConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, Subscriptions: all("T"), BatchSize: batch, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			rig.Consumer(b, c, pocketmq.ConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, Subscriptions: rig.All("T"), BatchSize: batch, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				if msgs[0].ReconsumeTimes == 0 {
 					return errFails
 				}
@@ -727,24 +720,24 @@ func BenchmarkFailing(b *testing.B) {
 }
 
 func TestEachMessageFailsOnlyItsMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
-		var in inbox
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, BatchSize: 3}
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+		var in rig.Inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, BatchSize: 3}
 		cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			if string(m.Body) == "1" {
 				return pocketmq.DeadLetter(assert.AnError)
 			}
-			in.put("c", []*pocketmq.MessageExt{m})
+			in.Put("c", []*pocketmq.MessageExt{m})
 			return nil
 		})
 		_, err := c.StartConsumer(t.Context(), cfg)
 		require.ErrorContains(t, err, "EachMessage handles one message")
 		cfg.BatchSize = 0
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		mqtest.WaitConsumed(t, c, "g")
-		assert.Equal(t, []string{"0", "2"}, in.bodies())
+		assert.Equal(t, []string{"0", "2"}, in.Bodies())
 		assert.Len(t, mqtest.DeadLetters(t, c, "g"), 1)
 
 		cfg.Handler = pocketmq.EachMessage(nil)

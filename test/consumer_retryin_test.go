@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var litePush = way{name: "push on lite topics", push: true, pop: true, orderly: true}
@@ -29,16 +30,16 @@ type waitRig struct {
 	failures int
 	limit    int
 	failing  func() // runs before the handler returns a failure
-	calls    inbox
+	calls    rig.Inbox
 }
 
 func eachWaitingWay(t *testing.T, groups []pocketmq.BrokerGroup, f func(*testing.T, *waitRig)) {
 	for _, w := range append(slices.Clip(pushWays), litePush) {
 		t.Run(w.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := &waitRig{t: t, way: w, wait: 47 * time.Second, failures: 1}
 				r.cfg = pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: groups}
-				r.c = run(t, r.cfg)
+				r.c = rig.Run(t, r.cfg)
 				f(t, r)
 			})
 		})
@@ -46,10 +47,10 @@ func eachWaitingWay(t *testing.T, groups []pocketmq.BrokerGroup, f func(*testing
 }
 
 func (r *waitRig) start() {
-	r.co = consumer(r.t, r.c, pocketmq.ConsumerConfig{
-		Group: "G", Subscriptions: all("T"), Concurrency: 1, Pop: r.way.pop, Orderly: r.way.orderly, LiteTopics: r.way == litePush, MaxReconsume: r.limit,
+	r.co = rig.Consumer(r.t, r.c, pocketmq.ConsumerConfig{
+		Group: "G", Subscriptions: rig.All("T"), Concurrency: 1, Pop: r.way.pop, Orderly: r.way.orderly, LiteTopics: r.way == litePush, MaxReconsume: r.limit,
 		Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
-			r.calls.put("", []*pocketmq.MessageExt{m})
+			r.calls.Put("", []*pocketmq.MessageExt{m})
 			if string(m.Body) == "0" && m.ReconsumeTimes < r.failures {
 				if r.failing != nil {
 					r.failing()
@@ -75,13 +76,13 @@ func (r *waitRig) requireRetried(wait time.Duration) {
 	time.Sleep(time.Duration(r.failures)*wait + 5*time.Second)
 	var order []string
 	var previous time.Time
-	for _, a := range r.calls.arrivals() {
-		order = append(order, string(a.msg.Body))
-		if string(a.msg.Body) == "0" {
+	for _, a := range r.calls.Arrivals() {
+		order = append(order, string(a.Msg.Body))
+		if string(a.Msg.Body) == "0" {
 			if !previous.IsZero() {
-				assert.WithinRange(r.t, a.at, previous.Add(wait), previous.Add(wait+time.Second))
+				assert.WithinRange(r.t, a.At, previous.Add(wait), previous.Add(wait+time.Second))
 			}
-			previous = a.at
+			previous = a.At
 		}
 	}
 	at := 1
@@ -106,21 +107,21 @@ func TestRetryInComesOnTime(t *testing.T) {
 		"restart": func(r *waitRig) {
 			require.NoError(r.t, r.c.Shutdown(r.t.Context()))
 			time.Sleep(5 * time.Second)
-			r.c = run(r.t, r.cfg)
+			r.c = rig.Run(r.t, r.cfg)
 			r.start()
 		},
 		"power failure of the whole program": func(r *waitRig) {
 			require.NoError(r.t, r.c.PowerOff("broker-a", 0))
 			require.NoError(r.t, r.c.Close())
-			r.c = run(r.t, r.cfg)
+			r.c = rig.Run(r.t, r.cfg)
 			r.start()
 		},
 		"restored backup": func(r *waitRig) {
 			time.Sleep(5 * time.Second) // a commit
 			r.cfg.Dir = r.t.TempDir()
 			require.NoError(r.t, r.c.Backup(r.t.Context(), r.cfg.Dir))
-			stop(r.t, r.c)
-			r.c = run(r.t, r.cfg)
+			rig.Stop(r.t, r.c)
+			r.c = rig.Run(r.t, r.cfg)
 			r.start()
 		},
 	} {
@@ -140,7 +141,7 @@ func TestRetryInComesOnTime(t *testing.T) {
 
 func TestRetryInSurvivesAFailover(t *testing.T) {
 	t.Parallel()
-	eachWaitingWay(t, trio(), func(t *testing.T, r *waitRig) {
+	eachWaitingWay(t, rig.Trio(), func(t *testing.T, r *waitRig) {
 		r.wait = 100 * time.Second
 		r.begin()
 		time.Sleep(15 * time.Second)
@@ -169,9 +170,9 @@ func TestRetryInKeepsItsTimeWhileTheBrokerCannotStoreIt(t *testing.T) {
 				time.Sleep(map[string]time.Duration{"full disk": 3 * time.Second, "no master": 8 * time.Second}[name])
 				require.NoError(t, outage(r.c, false))
 				time.Sleep(r.wait)
-				calls := r.calls.arrivals()
+				calls := r.calls.Arrivals()
 				require.Len(t, calls, 2)
-				assert.WithinRange(t, calls[1].at, calls[0].at.Add(r.wait), calls[0].at.Add(r.wait+time.Second))
+				assert.WithinRange(t, calls[1].At, calls[0].At.Add(r.wait), calls[0].At.Add(r.wait+time.Second))
 			})
 		})
 	}
@@ -180,11 +181,11 @@ func TestRetryInKeepsItsTimeWhileTheBrokerCannotStoreIt(t *testing.T) {
 func TestRetryInClampsItsWait(t *testing.T) {
 	t.Parallel()
 	assert.NoError(t, pocketmq.RetryIn(nil, time.Hour))
-	assert.EqualError(t, pocketmq.RetryIn(errTrial, 100*time.Hour), errTrial.Error()+" (retry in 24h0m0s)")
+	assert.EqualError(t, pocketmq.RetryIn(rig.ErrTrial, 100*time.Hour), rig.ErrTrial.Error()+" (retry in 24h0m0s)")
 	eachWaitingWay(t, nil, func(t *testing.T, r *waitRig) {
 		r.wait = -time.Hour
 		r.begin()
-		assert.Len(t, r.calls.arrivals(), 3)
+		assert.Len(t, r.calls.Arrivals(), 3)
 	})
 }
 
@@ -193,13 +194,13 @@ func TestFastForwardShortensRetryIn(t *testing.T) {
 	eachWaitingWay(t, nil, func(t *testing.T, r *waitRig) {
 		r.wait, r.failures = 20*time.Hour, 2
 		r.begin()
-		before := len(r.calls.arrivals())
+		before := len(r.calls.Arrivals())
 		for hours, calls := range []int{before, 4} {
 			stalled, err := r.c.FastForwardAndReport(t.Context(), time.Duration(19+3*hours)*time.Hour)
 			require.NoError(t, err)
 			assert.Empty(t, stalled)
 			time.Sleep(time.Second)
-			assert.Len(t, r.calls.arrivals(), calls)
+			assert.Len(t, r.calls.Arrivals(), calls)
 		}
 	})
 }
@@ -211,10 +212,10 @@ func TestRetryInOutlastsFailedSendBacks(t *testing.T) {
 		"it is repeated":     {protocol.CodeConsumerSendMsgBack, protocol.CodeSendMessage},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := &waitRig{t: t, way: pushPull, wait: 47 * time.Second, failures: 1}
-				r.c = run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				mqtest.Publish(t, r.c, text("T", "0"), text("T", "1"))
+				r.c = rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				mqtest.Publish(t, r.c, rig.Text("T", "0"), rig.Text("T", "1"))
 				for _, code := range codes {
 					r.c.Inject(pocketmq.Fault{Code: code, Times: 3, Err: pocketmq.ErrBrokerBusy})
 				}
@@ -237,43 +238,43 @@ func TestADeadLetterHasItsAttemptsAndLastError(t *testing.T) {
 		dead := mqtest.DeadLetters(t, r.c, "G")
 		require.Len(t, dead, 1)
 		assert.Equal(t, []any{5, "failure 5", "name"}, []any{dead[0].ReconsumeTimes, dead[0].LastError(), dead[0].LiteTopic})
-		assert.Len(t, r.calls.arrivals(), 6)
+		assert.Len(t, r.calls.Arrivals(), 6)
 	})
 }
 
 func TestSimpleConsumerMakesADeadLetter(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: all("T"), Orderly: true})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		ctx, c := t.Context(), rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Orderly: true})
 		require.NoError(t, err)
-		mqtest.Publish(t, c, text("T", "bad"), text("T", "good"))
+		mqtest.Publish(t, c, rig.Text("T", "bad"), rig.Text("T", "good"))
 		receive := func() *pocketmq.ReceivedMessage {
 			msgs, err := co.Receive(ctx, 1, time.Second)
 			require.NoError(t, err)
 			return msgs[0]
 		}
 		expired, again := receive(), receive()
-		require.ErrorIs(t, co.DeadLetter(ctx, expired, errTrial), pocketmq.ErrInvalidReceipt)
-		require.NoError(t, co.DeadLetter(ctx, again, errTrial))
+		require.ErrorIs(t, co.DeadLetter(ctx, expired, rig.ErrTrial), pocketmq.ErrInvalidReceipt)
+		require.NoError(t, co.DeadLetter(ctx, again, rig.ErrTrial))
 		assert.Equal(t, "good", string(receive().Body))
 		dead := mqtest.DeadLetters(t, c, "G")
 		require.Len(t, dead, 1)
-		assert.Equal(t, []any{"bad", 2, errTrial.Error()}, []any{string(dead[0].Body), dead[0].ReconsumeTimes, dead[0].LastError()})
+		assert.Equal(t, []any{"bad", 2, rig.ErrTrial.Error()}, []any{string(dead[0].Body), dead[0].ReconsumeTimes, dead[0].LastError()})
 	})
 }
 
 func TestSimpleConsumerShutdownLetsAnAckFinish(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: all("T")})
+	rig.Bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: rig.All("T")})
 		require.NoError(t, err)
-		mqtest.Publish(t, c, text("T", "0"))
+		mqtest.Publish(t, c, rig.Text("T", "0"))
 		msgs, err := co.Receive(ctx, 1, 0)
 		require.NoError(t, err)
 		c.Inject(pocketmq.Fault{Code: protocol.CodeAckMessage, Delay: time.Second})
 		acked, received := make(chan error), make(chan error)
 		go func() { acked <- co.Ack(ctx, msgs...) }()
-		go func() { received <- second(co.Receive(ctx, 1, 0)) }()
+		go func() { received <- rig.ErrorOf(co.Receive(ctx, 1, 0)) }()
 		synctest.Wait()
 		require.NoError(t, co.Shutdown(ctx))
 		assert.NoError(t, <-acked)
@@ -290,22 +291,22 @@ func TestAPopRetryHasTheLastError(t *testing.T) {
 			for id := range int64(3) {
 				require.NoError(t, c.Broker("broker-a", id).Close())
 				require.NoError(t, c.Restart(t.Context(), "broker-a", id))
-				awaitGroup(t, c)
+				rig.AwaitGroup(t, c)
 			}
 		},
-		"failover": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.Kill("broker-a", masterOf(c))) },
+		"failover": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.Kill("broker-a", rig.MasterOf(c))) },
 	} {
 		for _, orderly := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/", orderly), func(t *testing.T) {
-				inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-					c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Transport: over, Topics: map[string]int{"T": 1}, Groups: trio()})
+				rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+					c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Transport: over, Topics: map[string]int{"T": 1}, Groups: rig.Trio()})
 					seen := make(chan string, 8)
-					cfg := pocketmq.ConsumerConfig{Group: "g", Pop: true, Orderly: orderly, Subscriptions: all("T"),
+					cfg := pocketmq.ConsumerConfig{Group: "g", Pop: true, Orderly: orderly, Subscriptions: rig.All("T"),
 						Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 							seen <- msgs[0].LastError()
 							return pocketmq.RetryIn(fmt.Errorf("failure %d", msgs[0].ReconsumeTimes), 5*time.Minute)
 						}}
-					first := consumer(t, c, cfg)
+					first := rig.Consumer(t, c, cfg)
 					sendBodies(t, c, "a")
 					assert.Empty(t, <-seen)
 					time.Sleep(time.Second)
@@ -314,7 +315,7 @@ func TestAPopRetryHasTheLastError(t *testing.T) {
 					time.Sleep(time.Second)
 					require.NoError(t, first.Close())
 					cfg.Pop = false
-					consumer(t, c, cfg)
+					rig.Consumer(t, c, cfg)
 					assert.Contains(t, <-seen, "failure 1", "a pull gets it too")
 				})
 			})

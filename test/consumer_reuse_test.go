@@ -10,9 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
@@ -31,17 +33,17 @@ func cloning(handler func(context.Context, []*pocketmq.MessageExt) error) func(c
 }
 
 func TestReuseMessagesReleasesAllButStringsAndClones(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		var list []*pocketmq.MessageExt
 		var kept, clone *pocketmq.MessageExt
 		var fields pocketmq.MessageExt
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), ReuseMessages: true, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), ReuseMessages: true, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 			list, kept, fields, clone = msgs, msgs[0], *msgs[0], msgs[0].Clone()
 			return nil
 		}})
 		sent := pocketmq.Message{Topic: "T", Tag: "tag", Keys: []string{"k"}, Properties: map[string]string{"p": "v"}, Body: []byte("body")}
-		id := sendNow(t, producer(t, c, pocketmq.ProducerConfig{}), &sent)
+		id := rig.SendNow(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), &sent)
 		time.Sleep(time.Second)
 		synctest.Wait()
 
@@ -51,7 +53,7 @@ func TestReuseMessagesReleasesAllButStringsAndClones(t *testing.T) {
 		assert.Nil(t, list[0])
 		assert.Zero(t, *kept)
 		assert.Empty(t, fields.Properties)
-		if raceDetector {
+		if rig.RaceDetector {
 			assert.Equal(t, bytes.Repeat([]byte{0xDB}, 4), fields.Body)
 		}
 	})
@@ -79,11 +81,11 @@ func TestEveryDeliveryIsIntactWhileMemoryIsReused(t *testing.T) {
 		"orderly":      {ReuseMessages: true, BatchSize: 3, Orderly: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Transport: over})
-				p := producer(t, c, pocketmq.ProducerConfig{Namespace: cfg.Namespace})
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Transport: over})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Namespace: cfg.Namespace})
 				for i := range n {
-					sendNow(t, p, &pocketmq.Message{Topic: "T", Flag: int32(i), Body: body(i), Properties: map[string]string{fmt.Sprint("p", i): "v"}})
+					rig.SendNow(t, p, &pocketmq.Message{Topic: "T", Flag: int32(i), Body: body(i), Properties: map[string]string{fmt.Sprint("p", i): "v"}})
 				}
 				var calls [n]atomic.Int32
 				var done [n]atomic.Bool
@@ -91,7 +93,7 @@ func TestEveryDeliveryIsIntactWhileMemoryIsReused(t *testing.T) {
 					assert.Equal(t, pocketmq.Message{Topic: "T", Flag: int32(i), Body: body(i), Properties: map[string]string{fmt.Sprint("p", i): "v"}}, m.Message)
 				}
 				cfg := cfg
-				cfg.Group, cfg.Subscriptions, cfg.From, cfg.ConsumeTimeout = "g", all("T"), pocketmq.FromFirstOffset, time.Second
+				cfg.Group, cfg.Subscriptions, cfg.From, cfg.ConsumeTimeout = "g", rig.All("T"), pocketmq.FromFirstOffset, time.Second
 				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					for at, m := range msgs {
 						i := int(m.Flag)
@@ -113,7 +115,7 @@ func TestEveryDeliveryIsIntactWhileMemoryIsReused(t *testing.T) {
 					slices.Reverse(msgs)
 					return nil
 				}
-				consumer(t, c, cfg)
+				rig.Consumer(t, c, cfg)
 				time.Sleep(3 * time.Minute)
 				synctest.Wait()
 				group := "g"
@@ -176,25 +178,25 @@ func (c recordedConn) Handle(ctx context.Context, q protocol.Request) (any, erro
 // A backlog in several log files is read through the buffers of the store, the connection and
 // the consumer, which serve other pulls afterwards.
 func TestKeptMessagesAndResponsesOutliveThePullBuffers(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		const n = 3000
 		cfg := pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 2}, Groups: groups("broker-a")}
 		cfg.Groups[0].Config.CommitLogFileSize = 128 << 10
-		c := run(t, cfg)
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		want := numbers(n)
+		c := rig.Run(t, cfg)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		want := rig.Numbers(n)
 		for chunk := range slices.Chunk(want, 100) {
 			var batch []*pocketmq.Message
 			for _, body := range chunk {
-				batch = append(batch, text("T", "%s", body))
+				batch = append(batch, rig.Text("T", "%s", body))
 			}
 			_, err := p.SendBatch(t.Context(), batch)
 			require.NoError(t, err)
 		}
 		recorder := pullRecorder{c.Transport(), make(chan *protocol.PullMessageResponse, n)}
-		var inboxes [3]inbox
+		var inboxes [3]rig.Inbox
 		for i, transport := range []pocketmq.Transport{recorder, nil, nil} {
-			consumer(t, c, pocketmq.ConsumerConfig{Group: fmt.Sprint("g", i), Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Transport: transport, MaxCached: 300, BatchSize: 1 + 20*i, Handler: inboxes[i].handler("")})
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: fmt.Sprint("g", i), Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Transport: transport, MaxCached: 300, BatchSize: 1 + 20*i, Handler: inboxes[i].Handler("")})
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -208,7 +210,7 @@ func TestKeptMessagesAndResponsesOutliveThePullBuffers(t *testing.T) {
 			}
 		}
 		slices.Sort(want)
-		for _, got := range [][]string{recorded, inboxes[0].bodies(), inboxes[1].bodies(), inboxes[2].bodies()} {
+		for _, got := range [][]string{recorded, inboxes[0].Bodies(), inboxes[1].Bodies(), inboxes[2].Bodies()} {
 			assert.Equal(t, want, slices.Sorted(slices.Values(got)))
 		}
 	})

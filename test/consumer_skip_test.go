@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // stuckConsumers cannot pull while message 0 is unfinished and 150 others follow it.
@@ -29,13 +30,13 @@ func TestAResetReachesAConsumerWithAFullCache(t *testing.T) {
 		reset func(ctx context.Context, admin *pocketmq.Admin, group, topic string) error
 	}{
 		"SetOffset": {1, func(ctx context.Context, admin *pocketmq.Admin, group, topic string) error {
-			return admin.SetOffset(ctx, group, queue(topic, "broker-a", 0), 1)
+			return admin.SetOffset(ctx, group, rig.Queue(topic, "broker-a", 0), 1)
 		}},
 		"CloneOffsets": {2, func(ctx context.Context, admin *pocketmq.Admin, group, topic string) error {
 			other := group + "2"
 			return errors.Join(
 				admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: other}),
-				admin.SetOffset(ctx, other, queue(topic, "broker-a", 0), 2),
+				admin.SetOffset(ctx, other, rig.Queue(topic, "broker-a", 0), 2),
 				admin.CloneOffsets(ctx, other, group, topic))
 		}},
 		"SkipBacklog": {backlog, func(ctx context.Context, admin *pocketmq.Admin, group, topic string) error {
@@ -45,31 +46,31 @@ func TestAResetReachesAConsumerWithAFullCache(t *testing.T) {
 	for kind := range stuckConsumers {
 		for name, tc := range resets {
 			t.Run(kind+"/"+name, func(t *testing.T) {
-				inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 					cfg := stuckConsumers[kind]
 					group, topic := "G", "T"
 					if cfg.Namespace != "" {
 						group, topic = "ns%G", "ns%T"
 					}
-					c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{topic: 1}, Transport: over})
-					var in inbox
+					c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{topic: 1}, Transport: over})
+					var in rig.Inbox
 					var want []string
 					released := make(chan struct{})
-					cfg.Group, cfg.Subscriptions = "G", all("T")
+					cfg.Group, cfg.Subscriptions = "G", rig.All("T")
 					cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 						if string(msgs[0].Body) != "0" {
-							in.put("", msgs)
+							in.Put("", msgs)
 							return nil
 						}
 						if !cfg.Orderly {
 							<-released
 						}
-						return pocketmq.RetryIn(errTrial, time.Hour)
+						return pocketmq.RetryIn(rig.ErrTrial, time.Hour)
 					}
-					consumer(t, c, cfg)
-					p := producer(t, c, pocketmq.ProducerConfig{})
+					rig.Consumer(t, c, cfg)
+					p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 					send := func(i int) {
-						m := text(topic, "%d", i)
+						m := rig.Text(topic, "%d", i)
 						_, err := p.Send(t.Context(), m)
 						require.NoError(t, err)
 						if i >= tc.to {
@@ -87,9 +88,9 @@ func TestAResetReachesAConsumerWithAFullCache(t *testing.T) {
 					close(released)
 					time.Sleep(100 * time.Millisecond)
 					slices.Sort(want)
-					assert.Equal(t, want, in.bodies(), "at once")
+					assert.Equal(t, want, in.Bodies(), "at once")
 					time.Sleep(2 * time.Hour)
-					assert.Equal(t, want, in.bodies(), "nothing is repeated")
+					assert.Equal(t, want, in.Bodies(), "nothing is repeated")
 				})
 			})
 		}
@@ -98,16 +99,16 @@ func TestAResetReachesAConsumerWithAFullCache(t *testing.T) {
 
 // Queue 0 is reset while queue 1 is full as well.
 func TestAResetLeavesOtherFullQueuesAsTheyAre(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Orderly: true, MaxCached: 32}
-		cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Hour) }
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Orderly: true, MaxCached: 32}
+		cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(rig.ErrTrial, time.Hour) }
 		publishRange(t, c, cfg, 0, 200)
-		co := consumer(t, c, cfg)
+		co := rig.Consumer(t, c, cfg)
 		time.Sleep(time.Minute)
 		before := co.Queues()
 
-		require.NoError(t, c.Admin().SetOffset(t.Context(), "G", queue("T", "broker-a", 0), 5))
+		require.NoError(t, c.Admin().SetOffset(t.Context(), "G", rig.Queue("T", "broker-a", 0), 5))
 		time.Sleep(time.Second)
 		after := co.Queues()
 		assert.EqualValues(t, 5, after[0].CommitOffset)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func bySQL(expr string) map[string]pocketmq.Filter {
@@ -22,7 +23,7 @@ func bySQL(expr string) map[string]pocketmq.Filter {
 
 // withN is a message of T whose body and property n are n.
 func withN(n int) *pocketmq.Message {
-	m := text("T", "%d", n)
+	m := rig.Text("T", "%d", n)
 	m.Tag, m.Properties = "tag", map[string]string{"n": strconv.Itoa(n)}
 	return m
 }
@@ -46,8 +47,8 @@ func TestSQLSelectsMessagesAndOffsetsPassTheRest(t *testing.T) {
 	scenario := func(t *testing.T, over pocketmq.Transport) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for _, properties := range []map[string]string{nil, {"n": "no number"}} {
 			_, err := p.Send(ctx, &pocketmq.Message{Topic: "T", Tag: "tag", Properties: properties, Body: []byte("x")})
 			require.NoError(t, err)
@@ -55,8 +56,8 @@ func TestSQLSelectsMessagesAndOffsetsPassTheRest(t *testing.T) {
 		sendWithN(t, p, -2000, 100)
 		subs := bySQL("TAGS = 'tag' AND n BETWEEN 0 AND 49")
 
-		var pushed, polled inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "push", Subscriptions: subs, Handler: pushed.handler("c")})
+		var pushed, polled rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "push", Subscriptions: subs, Handler: pushed.Handler("c")})
 		require.NoError(t, c.WaitGroup(ctx, "push", func(g pocketmq.GroupStatus) bool {
 			for _, q := range g.Queues {
 				if q.Committed == 2102 {
@@ -65,31 +66,31 @@ func TestSQLSelectsMessagesAndOffsetsPassTheRest(t *testing.T) {
 			}
 			return false
 		}))
-		assert.Equal(t, numbers(50), pushed.bodies())
+		assert.Equal(t, rig.Numbers(50), pushed.Bodies())
 
 		co := puller(t, c, pocketmq.PullConsumerConfig{Group: "poll", Subscriptions: subs})
-		for len(polled.bodies()) < 50 {
+		for len(polled.Bodies()) < 50 {
 			msgs, err := co.Poll(ctx)
 			require.NoError(t, err)
-			polled.put("c", msgs)
+			polled.Put("c", msgs)
 		}
-		assert.Equal(t, numbers(50), polled.bodies())
-		got, err := co.Pull(ctx, queue("T", "broker-a", 0), 2052, 0)
+		assert.Equal(t, rig.Numbers(50), polled.Bodies())
+		got, err := co.Pull(ctx, rig.Queue("T", "broker-a", 0), 2052, 0)
 		require.NoError(t, err)
 		assert.Equal(t, &pocketmq.PullResult{Status: pocketmq.PullNoMatchedMessage, NextOffset: 2102, MaxOffset: 2102}, got)
 	}
-	inBubbles(t, scenario)
+	rig.InBubbles(t, scenario)
 	t.Run("tcp", func(t *testing.T) { scenario(t, pocketmq.TCP("127.0.0.1")) })
 }
 
 func TestSQLWithDelayedAndRetriedMessages(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in, dead inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: bySQL("n < 2"), MaxReconsume: 1,
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in, dead rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: bySQL("n < 2"), MaxReconsume: 1,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-				in.put("c", msgs)
+				in.Put("c", msgs)
 				return errors.New("failed")
 			}})
 		for n := range 4 {
@@ -98,38 +99,38 @@ func TestSQLWithDelayedAndRetriedMessages(t *testing.T) {
 			_, err := p.Send(t.Context(), m)
 			require.NoError(t, err)
 		}
-		sleepUntil(time.Now().Add(6 * time.Second))
-		assert.Equal(t, numbers(2), in.bodies())
+		rig.SleepUntil(time.Now().Add(6 * time.Second))
+		assert.Equal(t, rig.Numbers(2), in.Bodies())
 		time.Sleep(time.Minute)
-		assert.Equal(t, []string{"0", "0", "1", "1"}, in.bodies())
+		assert.Equal(t, []string{"0", "0", "1", "1"}, in.Bodies())
 
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "h", Subscriptions: map[string]pocketmq.Filter{"%DLQ%g": pocketmq.SQL("n = 1")}, Handler: dead.handler("c")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "h", Subscriptions: map[string]pocketmq.Filter{"%DLQ%g": pocketmq.SQL("n = 1")}, Handler: dead.Handler("c")})
 		time.Sleep(time.Second)
-		assert.Equal(t, []string{"1"}, dead.bodies())
+		assert.Equal(t, []string{"1"}, dead.Bodies())
 	})
 }
 
 func TestSQLAppliesAtASlave(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendWithN(t, p, 0, 20)
 		time.Sleep(time.Minute)
 		require.NoError(t, c.Kill("broker-a", 0))
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: bySQL("n < 5"), From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: bySQL("n < 5"), From: pocketmq.FromFirstOffset, Handler: in.Handler("c")})
 		time.Sleep(time.Minute)
-		assert.Equal(t, numbers(5), in.bodies())
-		got, err := dialMember(t, c, "broker-a", 1).PullMessage(t.Context(), sqlPull("n < 7", 0, 0))
+		assert.Equal(t, rig.Numbers(5), in.Bodies())
+		got, err := rig.DialMember(t, c, "broker-a", 1).PullMessage(t.Context(), sqlPull("n < 7", 0, 0))
 		require.NoError(t, err)
 		assert.Len(t, got.Records, 7)
 	})
 }
 
 func TestSQLLongPollWaitsForAMatch(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		p, conn := producer(t, c, pocketmq.ProducerConfig{}), dial(t, c, "broker-a")
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		p, conn := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Dial(t, c, "broker-a")
 		type result struct {
 			code    protocol.Code
 			records int
@@ -159,15 +160,15 @@ func TestSQLLongPollWaitsForAMatch(t *testing.T) {
 }
 
 func TestSQLPullExaminesBoundedBytes(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for range 20 {
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), Properties: map[string]string{"n": fmt.Sprintf("%030000d", 1)}})
 			require.NoError(t, err)
 		}
 		for expr, records := range map[string]int{"n = 1": 9, "n = 2": 0} {
-			got, err := dial(t, c, "broker-a").PullMessage(t.Context(), sqlPull(expr, 0, 0))
+			got, err := rig.Dial(t, c, "broker-a").PullMessage(t.Context(), sqlPull(expr, 0, 0))
 			require.NoError(t, err)
 			assert.Equal(t, records, len(got.Records))
 			assert.EqualValues(t, 9, got.NextBeginOffset, "256 KiB and one message")
@@ -176,34 +177,34 @@ func TestSQLPullExaminesBoundedBytes(t *testing.T) {
 }
 
 func TestSQLFilterChangesAtRunTime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
 		for i, f := range []pocketmq.Filter{pocketmq.SQL("n = 1"), pocketmq.SQL("n = 2"), {}} {
 			synctest.Wait()
 			require.NoError(t, co.Subscribe(t.Context(), "T", f))
 			sendWithN(t, p, 2*i, 2*i+2)
 		}
 		synctest.Wait()
-		assert.Equal(t, []string{"1", "2", "4", "5"}, in.bodies())
+		assert.Equal(t, []string{"1", "2", "4", "5"}, in.Bodies())
 	})
 }
 
 func TestInvalidSQLFailsWithItsPosition(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		co := puller(t, c, pocketmq.PullConsumerConfig{Group: "g"})
 		for expr, want := range map[string]string{"": "position 1", "n > 1 AND": "position 10", "n LIKE 'x'": "position 3"} {
-			_, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: "h", Subscriptions: bySQL(expr), Handler: new(inbox).handler("c")})
+			_, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: "h", Subscriptions: bySQL(expr), Handler: new(rig.Inbox).Handler("c")})
 			for _, err := range []error{err, co.Subscribe(t.Context(), "T", pocketmq.SQL(expr))} {
 				assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 				assert.ErrorContains(t, err, want)
 			}
 		}
 
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		sub := protocol.Subscription{Topic: "T", Expression: "n >", ExpressionType: "SQL92"}
 		_, err := conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: "c", Consumers: []protocol.ConsumerData{{Group: "raw", Subscriptions: []protocol.Subscription{sub}}}})
 		require.NoError(t, err)
@@ -218,10 +219,10 @@ func TestInvalidSQLFailsWithItsPosition(t *testing.T) {
 }
 
 func TestSQLRefusedByABrokerFailsAndChangesNothing(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
 		for code, want := range map[protocol.Code]error{protocol.SystemError: pocketmq.ErrNotSupported, protocol.SubscriptionParseFailed: pocketmq.ErrInvalidConfig} {
 			fault := c.Inject(pocketmq.Fault{Code: protocol.CodeCheckClientConfig, Node: "broker-b/0", Err: protocol.Errorf(code, "The broker does not support consumer to filter message by SQL92")})
 			_, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: bySQL("n = 1")})
@@ -232,20 +233,20 @@ func TestSQLRefusedByABrokerFailsAndChangesNothing(t *testing.T) {
 			fault.Remove()
 		}
 		time.Sleep(time.Minute)
-		sendWithN(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+		sendWithN(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
 		time.Sleep(time.Second)
-		assert.Equal(t, numbers(3), in.bodies())
+		assert.Equal(t, rig.Numbers(3), in.Bodies())
 	})
 }
 
 func TestATransientErrorOfTheSQLCheckIsNoRefusal(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeCheckClientConfig, Err: protocol.Errorf(protocol.SystemError, "the broker is starting, try again")})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: bySQL("n < 2"), Handler: in.handler("c")})
-		sendWithN(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: bySQL("n < 2"), Handler: in.Handler("c")})
+		sendWithN(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
 		time.Sleep(time.Second)
-		assert.Equal(t, numbers(2), in.bodies())
+		assert.Equal(t, rig.Numbers(2), in.Bodies())
 	})
 }

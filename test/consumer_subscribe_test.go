@@ -13,16 +13,17 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestTopicsAreSubscribedAndUnsubscribedAtRunTime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2, "U": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2, "U": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
 		var cs []*pocketmq.Consumer
 		for i := range 2 {
-			cs = append(cs, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler(fmt.Sprint(i))}))
+			cs = append(cs, rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler(fmt.Sprint(i))}))
 		}
 		synctest.Wait()
 		assert.Equal(t, []int{2, 2}, sizes(cs))
@@ -33,7 +34,7 @@ func TestTopicsAreSubscribedAndUnsubscribedAtRunTime(t *testing.T) {
 		assert.Zero(t, time.Since(began))
 		assert.Equal(t, []int{4, 4}, sizes(cs))
 		send := func(topic, tag, body string) {
-			m := text(topic, "%s", body)
+			m := rig.Text(topic, "%s", body)
 			m.Tag = tag
 			_, err := p.Send(t.Context(), m)
 			require.NoError(t, err)
@@ -43,7 +44,7 @@ func TestTopicsAreSubscribedAndUnsubscribedAtRunTime(t *testing.T) {
 			send("U", "no", "unwanted")
 		}
 		synctest.Wait()
-		assert.Equal(t, numbers(20), in.bodies())
+		assert.Equal(t, rig.Numbers(20), in.Bodies())
 		g, _ := c.Broker("broker-a", 0).Group("g")
 		assert.Empty(t, g.Differ)
 		assert.Equal(t, "yes", g.Members[0].Subscriptions["U"])
@@ -55,7 +56,7 @@ func TestTopicsAreSubscribedAndUnsubscribedAtRunTime(t *testing.T) {
 		send("U", "yes", "nobody's")
 		send("T", "", "20")
 		time.Sleep(time.Minute)
-		assert.Equal(t, numbers(21), in.bodies())
+		assert.Equal(t, rig.Numbers(21), in.Bodies())
 
 		require.NoError(t, cs[0].Subscribe(t.Context(), "later", pocketmq.Filter{}), "no route is no error")
 		require.NoError(t, cs[1].Subscribe(t.Context(), "later", pocketmq.Filter{}))
@@ -63,16 +64,16 @@ func TestTopicsAreSubscribedAndUnsubscribedAtRunTime(t *testing.T) {
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "later", ReadQueues: 1}))
 		send("later", "", "21")
 		time.Sleep(2 * time.Second)
-		assert.Equal(t, numbers(22), in.bodies())
+		assert.Equal(t, rig.Numbers(22), in.Bodies())
 	})
 }
 
 func TestSubscribeBeforeStartAndWhatItRefuses(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
+		var in rig.Inbox
 		co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-			Group: "g", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: all("T"), Handler: in.handler("c"),
+			Group: "g", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: rig.All("T"), Handler: in.Handler("c"),
 		})
 		require.NoError(t, err)
 		co.Pause()
@@ -80,7 +81,7 @@ func TestSubscribeBeforeStartAndWhatItRefuses(t *testing.T) {
 		require.NoError(t, co.Unsubscribe(t.Context(), "T"))
 		assert.Nil(t, co.Queues())
 		require.NoError(t, co.Start(t.Context()))
-		assert.Equal(t, []pocketmq.MessageQueue{queue("U", "broker-a", 0)}, co.Assignment())
+		assert.Equal(t, []pocketmq.MessageQueue{rig.Queue("U", "broker-a", 0)}, co.Assignment())
 		assert.True(t, co.Queues()[0].Paused, "a pause from before Start counts")
 
 		assert.ErrorIs(t, co.Subscribe(t.Context(), "a b", pocketmq.Filter{}), pocketmq.ErrIllegalName)
@@ -95,23 +96,23 @@ func TestSubscribeBeforeStartAndWhatItRefuses(t *testing.T) {
 }
 
 func TestUnsubscribeCommitsWhatRunningHandlersFinish(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Concurrency: 1,
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Concurrency: 1,
 			Handler: func(ctx context.Context, ms []*pocketmq.MessageExt) error {
 				time.Sleep(time.Second)
-				in.put("c", ms)
+				in.Put("c", ms)
 				return nil
 			}})
 		for i := range 3 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		time.Sleep(500 * time.Millisecond)
 		require.NoError(t, co.Unsubscribe(t.Context(), "T"))
-		assert.Equal(t, []string{"0"}, in.bodies())
+		assert.Equal(t, []string{"0"}, in.Bodies())
 		g, _ := c.Broker("broker-a", 0).Group("g")
 		require.Len(t, g.Queues, 1)
 		assert.Equal(t, []int64{1, 3, 2}, []int64{g.Queues[0].Committed, g.Queues[0].Max, g.Queues[0].Lag})
@@ -119,19 +120,19 @@ func TestUnsubscribeCommitsWhatRunningHandlersFinish(t *testing.T) {
 }
 
 func TestAFilterChangedAtRunTimeLosesAndRepeatsNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func(tag string, n int) {
 			for i := range n {
-				m := text("T", "%s%d", tag, i)
+				m := rig.Text("T", "%s%d", tag, i)
 				m.Tag = tag
 				_, err := p.Send(t.Context(), m)
 				require.NoError(t, err)
 			}
 		}
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("a")}, Handler: in.handler("c")})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("a")}, Handler: in.Handler("c")})
 		send("a", 10)
 		synctest.Wait()
 		require.NoError(t, co.Subscribe(t.Context(), "T", pocketmq.Tags("a", "b")))
@@ -141,49 +142,49 @@ func TestAFilterChangedAtRunTimeLosesAndRepeatsNothing(t *testing.T) {
 		require.NoError(t, co.Subscribe(t.Context(), "T", pocketmq.Tags("b")))
 		send("a", 5)
 		time.Sleep(time.Minute)
-		assert.Len(t, in.bodies(), 30)
+		assert.Len(t, in.Bodies(), 30)
 	})
 }
 
 func TestPausedConsumerKeepsItsQueuesAndResumes(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
 		synctest.Wait() // both are pulled, and the pulls are held
-		co.Pause(queue("T", "broker-a", 0))
+		co.Pause(rig.Queue("T", "broker-a", 0))
 		for i := range 2 {
-			_, err := p.SendTo(t.Context(), queue("T", "broker-a", i), text("T", "%d", i))
+			_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", i), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		time.Sleep(10 * time.Minute)
 		synctest.Wait() // a long poll is renewed at this instant
-		assert.Equal(t, []string{"1"}, in.bodies())
+		assert.Equal(t, []string{"1"}, in.Bodies())
 		held := co.Queues()
 		require.Len(t, held, 2)
-		assert.Equal(t, pocketmq.QueueStatus{Queue: queue("T", "broker-a", 0), Cached: 1, CachedBytes: held[0].CachedBytes, NextPullOffset: 1, Paused: true, LastPull: held[0].LastPull}, held[0],
+		assert.Equal(t, pocketmq.QueueStatus{Queue: rig.Queue("T", "broker-a", 0), Cached: 1, CachedBytes: held[0].CachedBytes, NextPullOffset: 1, Paused: true, LastPull: held[0].LastPull}, held[0],
 			"the pull that was held when it was paused brought one message")
-		assert.Equal(t, pocketmq.QueueStatus{Queue: queue("T", "broker-a", 1), CommitOffset: 1, NextPullOffset: 1, Pulling: true, LastPull: held[1].LastPull}, held[1])
+		assert.Equal(t, pocketmq.QueueStatus{Queue: rig.Queue("T", "broker-a", 1), CommitOffset: 1, NextPullOffset: 1, Pulling: true, LastPull: held[1].LastPull}, held[1])
 		assert.LessOrEqual(t, time.Since(held[1].LastPull), 15*time.Second)
 		co.Resume()
 		synctest.Wait()
-		assert.Equal(t, []string{"0", "1"}, in.bodies())
+		assert.Equal(t, []string{"0", "1"}, in.Bodies())
 	})
 }
 
 func TestMembersThatSubscribeDifferentlyAreReportedOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var log eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: log.add})
-		var in inbox
-		one := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "one", Subscriptions: all("T"), Handler: in.handler("1")})
-		two := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "two", Subscriptions: all("T"), Handler: in.handler("2")})
+	rig.Bubble(t, func(t *testing.T) {
+		var log rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: log.Add})
+		var in rig.Inbox
+		one := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "one", Subscriptions: rig.All("T"), Handler: in.Handler("1")})
+		two := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "two", Subscriptions: rig.All("T"), Handler: in.Handler("2")})
 		time.Sleep(time.Minute)
-		assert.Empty(t, eventsOf[pocketmq.SubscriptionsDiffer](&log))
+		assert.Empty(t, rig.EventsOf[pocketmq.SubscriptionsDiffer](&log))
 		require.NoError(t, two.Subscribe(t.Context(), "T", pocketmq.Tags("a")))
 		time.Sleep(5 * time.Minute)
-		reports := eventsOf[pocketmq.SubscriptionsDiffer](&log)
+		reports := rig.EventsOf[pocketmq.SubscriptionsDiffer](&log)
 		require.Len(t, reports, 1)
 		assert.Equal(t, "g", reports[0].Group)
 		assert.Contains(t, reports[0].How, one.ClientID())
@@ -206,16 +207,16 @@ func TestMembersThatSubscribeDifferentlyAreReportedOnce(t *testing.T) {
 }
 
 func TestAConsumerWithoutQueuesIsReportedOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var log eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, OnEvent: log.add})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		var log rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, OnEvent: log.Add})
+		var in rig.Inbox
 		var cs []*pocketmq.Consumer
 		for i := range 3 {
-			cs = append(cs, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: fmt.Sprint("c", i), Subscriptions: all("T"), Handler: in.handler("")}))
+			cs = append(cs, rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: fmt.Sprint("c", i), Subscriptions: rig.All("T"), Handler: in.Handler("")}))
 		}
 		time.Sleep(5 * time.Minute)
-		idle := eventsOf[pocketmq.ConsumerIdle](&log)
+		idle := rig.EventsOf[pocketmq.ConsumerIdle](&log)
 		require.Len(t, idle, 1)
 		idle[0].EventBase = pocketmq.EventBase{}
 		assert.Equal(t, pocketmq.ConsumerIdle{Group: "g", Client: cs[2].ClientID(), Topic: "T", Members: 3, Queues: 2, Strategy: "AVG"}, idle[0])
@@ -229,23 +230,23 @@ func TestAConsumerWithoutQueuesIsReportedOnce(t *testing.T) {
 }
 
 func TestBroadcastingConsumerSkipsFailedMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var ok, bad inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: all("T"), Handler: ok.handler("ok")})
-		failing := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: all("T"),
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var ok, bad rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), Handler: ok.Handler("ok")})
+		failing := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"),
 			Handler: func(_ context.Context, ms []*pocketmq.MessageExt) error {
-				bad.put("bad", ms)
+				bad.Put("bad", ms)
 				return errors.New("always")
 			}})
 		for i := range 10 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		time.Sleep(time.Hour)
-		assert.Equal(t, numbers(10), ok.bodies())
-		assert.Equal(t, numbers(10), bad.bodies(), "every member gets every message, once, whatever its handler returns")
+		assert.Equal(t, rig.Numbers(10), ok.Bodies())
+		assert.Equal(t, rig.Numbers(10), bad.Bodies(), "every member gets every message, once, whatever its handler returns")
 		assert.EqualValues(t, 10, failing.Status().Failed)
 		g, _ := c.Broker("broker-a", 0).Group("g")
 		for _, q := range g.Queues {
@@ -256,33 +257,33 @@ func TestBroadcastingConsumerSkipsFailedMessages(t *testing.T) {
 }
 
 func TestBroadcasterKeepsOffsetsOfAbsentBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func(broker, body string) {
-			_, err := p.SendTo(t.Context(), queue("T", broker, 0), text("T", "%s", body))
+			_, err := p.SendTo(t.Context(), rig.Queue("T", broker, 0), rig.Text("T", "%s", body))
 			require.NoError(t, err)
 		}
-		var in inbox
-		cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "screen", Model: pocketmq.Broadcasting, OffsetDir: t.TempDir(), Subscriptions: all("T"), Handler: in.handler("")}
-		co := consumer(t, c, cfg)
+		var in rig.Inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "screen", Model: pocketmq.Broadcasting, OffsetDir: t.TempDir(), Subscriptions: rig.All("T"), Handler: in.Handler("")}
+		co := rig.Consumer(t, c, cfg)
 		send("broker-a", "a1")
 		send("broker-b", "b1")
 		time.Sleep(10 * time.Second)
 		require.NoError(t, c.Kill("broker-b", 0))
 		time.Sleep(5 * time.Minute)
-		require.Equal(t, []pocketmq.MessageQueue{queue("T", "broker-a", 0)}, co.Assignment(), "its queues have left the assignment")
+		require.Equal(t, []pocketmq.MessageQueue{rig.Queue("T", "broker-a", 0)}, co.Assignment(), "its queues have left the assignment")
 		require.NoError(t, c.Restart(t.Context(), "broker-b", 0))
 		send("broker-b", "b2") // before the consumer takes its queue again
-		require.NotContains(t, in.bodies(), "b2")
+		require.NotContains(t, in.Bodies(), "b2")
 		time.Sleep(2 * time.Minute)
-		assert.Equal(t, []string{"a1", "b1", "b2"}, in.bodies(), "delivered once")
+		assert.Equal(t, []string{"a1", "b1", "b2"}, in.Bodies(), "delivered once")
 
 		require.NoError(t, co.Close())
 		send("broker-a", "a2")
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		time.Sleep(time.Minute)
-		assert.Equal(t, []string{"a1", "a2", "b1", "b2"}, in.bodies(), "the next consumer of that name resumes there")
+		assert.Equal(t, []string{"a1", "a2", "b1", "b2"}, in.Bodies(), "the next consumer of that name resumes there")
 	})
 }
 

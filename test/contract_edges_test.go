@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var (
@@ -22,8 +23,8 @@ var (
 // inTrial runs f as a subtest with a trial of its own.
 func inTrial(t *testing.T, name string, w way, f func(*testing.T, *trial)) {
 	t.Run(name, func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
+		rig.Bubble(t, func(t *testing.T) {
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
 			r := &trial{t: t, c: c, way: w, tries: map[string][]int{}}
 			defer r.close()
 			f(t, r)
@@ -72,12 +73,12 @@ func TestRewindAfterPopReadsEveryMessage(t *testing.T) {
 }
 
 func TestPolledConsumersStartWithoutAccessToTheRetryTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, ACL: &acl.Config{Accounts: []acl.Account{{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, ACL: &acl.Config{Accounts: []acl.Account{{
 			AccessKey: "useruser", SecretKey: acl.NewSecret("secretsecret"),
 			Topics: map[string]acl.Perm{"T": acl.Sub, "%RETRY%*": acl.Deny}, Groups: map[string]acl.Perm{"G": acl.Sub, "H": acl.Sub},
 		}}}})
-		mqtest.Publish(t, c, text("T", "a"))
+		mqtest.Publish(t, c, rig.Text("T", "a"))
 		user := acl.NewCredentials("useruser", "secretsecret")
 		simple, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: trialTopic, Credentials: user})
 		require.NoError(t, err)
@@ -99,7 +100,7 @@ func TestRetryOfAnotherTopicIsLeftToItsSubscribers(t *testing.T) {
 			defer cancel()
 			subs := map[string]pocketmq.Filter{"U": {}}
 			if w.pop {
-				co := simpleConsumer(t, r.c, pocketmq.SimpleConsumerConfig{Subscriptions: subs})
+				co := rig.SimpleConsumer(t, r.c, pocketmq.SimpleConsumerConfig{Subscriptions: subs})
 				msgs, _ := co.Receive(ctx, 1, 0)
 				assert.Empty(t, msgs)
 				require.NoError(t, co.Close())
@@ -121,7 +122,7 @@ func TestOrderlyBatchChargesOnlyItsFirstUnfinishedMessage(t *testing.T) {
 	for _, w := range []way{orderlyPull, orderlyPop} {
 		inTrial(t, w.name, w, func(t *testing.T, r *trial) {
 			r.send("a", "b", "c")
-			consumer(t, r.c, pocketmq.ConsumerConfig{
+			rig.Consumer(t, r.c, pocketmq.ConsumerConfig{
 				Group: "G", Subscriptions: trialTopic, Orderly: true, Pop: w.pop, BatchSize: 3, MaxReconsume: 2,
 				Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 					return failOn("a")(ctx, string(msgs[0].Body))
@@ -136,13 +137,13 @@ func TestLateAckAfterPopRepeatsNothing(t *testing.T) {
 	t.Parallel()
 	inTrial(t, "pulls", simplePlain, func(t *testing.T, r *trial) {
 		r.send("a", "b", "c", "d", "e", "f", "g", "h")
-		simple := simpleConsumer(t, r.c, pocketmq.SimpleConsumerConfig{Subscriptions: trialTopic})
+		simple := rig.SimpleConsumer(t, r.c, pocketmq.SimpleConsumerConfig{Subscriptions: trialTopic})
 		msgs, err := simple.Receive(t.Context(), 8, time.Hour)
 		require.NoError(t, err)
 		require.NoError(t, simple.Ack(t.Context(), msgs[4:7]...))
 		require.NoError(t, simple.Unsubscribe(t.Context(), "T"))
 		got := make(chan string, 8)
-		consumer(t, r.c, pocketmq.ConsumerConfig{
+		rig.Consumer(t, r.c, pocketmq.ConsumerConfig{
 			Group: "G", Subscriptions: trialTopic, MaxCached: 2, PullBatchSize: 1,
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 				got <- string(msgs[0].Body)
@@ -197,10 +198,10 @@ func TestResumeOfTheAssignmentResumesRetries(t *testing.T) {
 // A smaller Receive leaves out the message that waited. It has not been tried when the first one
 // is acknowledged.
 func TestOrderedMessageLeftOutOfARedeliveryUsesNoAttempt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Subscriptions: all("T"), Orderly: true, InvisibleDuration: 5 * time.Second})
-		mqtest.Publish(t, c, text("T", "a"), text("T", "b"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Subscriptions: rig.All("T"), Orderly: true, InvisibleDuration: 5 * time.Second})
+		mqtest.Publish(t, c, rig.Text("T", "a"), rig.Text("T", "b"))
 		msgs, err := co.Receive(t.Context(), 2, 0)
 		require.NoError(t, err)
 		require.Len(t, msgs, 2)

@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const (
@@ -31,7 +32,7 @@ type changingGroup struct {
 	rec  *testenv.Run
 	c    *pocketmq.Cluster
 	wg   sync.WaitGroup
-	dead inbox
+	dead rig.Inbox
 
 	faults [][2]time.Time // start and end; of the test's goroutine
 
@@ -56,8 +57,8 @@ func startChangingGroup(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end
 	g := &changingGroup{t: t, rec: rec, c: c, rng: rand.New(rand.NewPCG(rec.Seed, 20)), messages: map[string]*changingMessage{}}
 	dlq := message.DLQTopic(changingName)
 	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: changingName, ReadQueues: 2}))
-	consumer(t, c, pocketmq.ConsumerConfig{Group: "collector", Subscriptions: all(dlq), From: pocketmq.FromFirstOffset, Handler: g.dead.handler("")})
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "collector", Subscriptions: rig.All(dlq), From: pocketmq.FromFirstOffset, Handler: g.dead.Handler("")})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1})
 	g.wg.Go(func() {
 		for i, rng := 0, rand.New(rand.NewPCG(rec.Seed, 21)); time.Now().Before(end); i++ {
 			m, body, tag := &changingMessage{sent: time.Now()}, fmt.Sprint(i), []string{"all", "all", "some"}[i%3]
@@ -132,9 +133,9 @@ func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt,
 			m.firstFailure = time.Now()
 		}
 		if wait := time.Duration(g.rng.IntN(6)) * 700 * time.Millisecond; wait > 0 {
-			return pocketmq.RetryIn(errTrial, wait)
+			return pocketmq.RetryIn(rig.ErrTrial, wait)
 		}
-		return pocketmq.RetryAfter(errTrial, 1)
+		return pocketmq.RetryAfter(rig.ErrTrial, 1)
 	}
 	m.successes++
 	return nil
@@ -153,16 +154,16 @@ func (g *changingGroup) check(durable bool) {
 	g.wg.Wait()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	dead := g.dead.bodies()
-	for _, a := range g.dead.arrivals() {
-		m, expiries := g.messages[string(a.msg.Body)], 0
+	dead := g.dead.Bodies()
+	for _, a := range g.dead.Arrivals() {
+		m, expiries := g.messages[string(a.Msg.Body)], 0
 		for _, f := range g.faults {
-			if !f[1].Before(m.sent) && !f[0].After(a.msg.StoreTime) {
+			if !f[1].Before(m.sent) && !f[0].After(a.Msg.StoreTime) {
 				expiries++
 			}
 		}
-		assert.Greater(t, m.failures+expiries, changingRetries, "message %s is a dead letter after %d failures", a.msg.Body, m.failures)
-		assert.True(t, expiries > 0 || a.msg.LastError() == errTrial.Error(), "dead letter %s has the error %q", a.msg.Body, a.msg.LastError())
+		assert.Greater(t, m.failures+expiries, changingRetries, "message %s is a dead letter after %d failures", a.Msg.Body, m.failures)
+		assert.True(t, expiries > 0 || a.Msg.LastError() == rig.ErrTrial.Error(), "dead letter %s has the error %q", a.Msg.Body, a.Msg.LastError())
 	}
 	for body, m := range g.messages {
 		// A failure is local until the consumer has the broker's route again, and with orderly pulls. If the consumer gives up

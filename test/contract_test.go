@@ -2,7 +2,6 @@ package pocketmq_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // way is one way to consume.
@@ -82,7 +82,7 @@ var contractCases = []struct {
 	{name: "after an interrupted handler on pulls only its message is repeated", run: (*trial).takeOverFromInterrupted, ways: allWays},
 	{name: "after unordered POP no acknowledged message is reopened", run: (*trial).sameFilter, ways: allWays},
 	{name: "a resent dead letter arrives", run: (*trial).resend, ways: allWays},
-	{name: "a handover causes no pause", run: (*trial).handover, ways: allWays, broker: trio()},
+	{name: "a handover causes no pause", run: (*trial).handover, ways: allWays, broker: rig.Trio()},
 	{name: "a last attempt survives an outage of the broker", run: (*trial).outage, ways: pushWays,
 		except: map[way]string{simplePlain: "its caller renews", simpleOrdered: "its caller renews", byPoll: noHandlerTime}},
 	{name: "a success survives a restart of the broker", run: (*trial).brokerRestart, ways: pushWays,
@@ -100,8 +100,8 @@ func TestDeliveryContract(t *testing.T) {
 					t.Log("does not apply:", reason)
 					return
 				}
-				bubble(t, func(t *testing.T) {
-					c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: tc.broker, Timings: pocketmq.Timings{DelayLevels: slices.Repeat([]time.Duration{5 * time.Second}, 3)}})
+				rig.Bubble(t, func(t *testing.T) {
+					c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: tc.broker, Timings: pocketmq.Timings{DelayLevels: slices.Repeat([]time.Duration{5 * time.Second}, 3)}})
 					r := &trial{t: t, c: c, way: w, tries: map[string][]int{}}
 					defer r.close()
 					tc.run(r)
@@ -110,8 +110,6 @@ func TestDeliveryContract(t *testing.T) {
 		}
 	}
 }
-
-var errTrial = errors.New("the handler's own error")
 
 // trial is one cell of the contract: group G on topic T.
 type trial struct {
@@ -143,7 +141,7 @@ func succeedAtOnce(context.Context, string) error { return nil }
 func failOn(bad string) trialHandler {
 	return func(_ context.Context, body string) error {
 		if body == bad {
-			return errTrial
+			return rig.ErrTrial
 		}
 		return nil
 	}
@@ -172,7 +170,7 @@ func (r *trial) start(f trialHandler) {
 		return f(ctx, string(m.Body))
 	}
 	if w.push {
-		co := consumer(t, r.c, pocketmq.ConsumerConfig{
+		co := rig.Consumer(t, r.c, pocketmq.ConsumerConfig{
 			Group: "G", Subscriptions: subs, Pop: w.pop, Orderly: w.orderly, MaxReconsume: r.limit, ConsumeTimeout: r.timeout,
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error { return handle(ctx, msgs[0]) },
 		})
@@ -184,7 +182,7 @@ func (r *trial) start(f trialHandler) {
 	var m trialMember
 	var closeConsumer func() error
 	if w.pop {
-		co := simpleConsumer(t, r.c, pocketmq.SimpleConsumerConfig{Subscriptions: subs, Orderly: w.orderly, InvisibleDuration: 5 * time.Second})
+		co := rig.SimpleConsumer(t, r.c, pocketmq.SimpleConsumerConfig{Subscriptions: subs, Orderly: w.orderly, InvisibleDuration: 5 * time.Second})
 		m.subscribe, closeConsumer = co.Subscribe, co.Close
 		wg.Go(func() {
 			for ctx.Err() == nil {
@@ -288,7 +286,7 @@ func (r *trial) expect(d time.Duration, tries map[string][]int, dead ...string) 
 // failed returns the dead letter of a message whose handler has failed.
 func (r *trial) failed(body string) string {
 	if r.way.push {
-		return body + ": " + errTrial.Error()
+		return body + ": " + rig.ErrTrial.Error()
 	}
 	return body + ": the message was not acknowledged within its invisible time"
 }
@@ -326,7 +324,7 @@ func (r *trial) noLimit() {
 	var calls atomic.Int32
 	r.start(func(context.Context, string) error {
 		if calls.Add(1) <= 20 {
-			return errTrial
+			return rig.ErrTrial
 		}
 		return nil
 	})
@@ -486,16 +484,16 @@ func (r *trial) resend() {
 
 func (r *trial) handover() {
 	t, c := r.t, r.c
-	awaitGroup(t, c)
+	rig.AwaitGroup(t, c)
 	r.start(succeedAtOnce)
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	for i, handOver := range []func(master int64) error{
 		func(master int64) error { return c.Elect(t.Context(), "broker-a", (master+1)%3) },
 		func(master int64) error { return c.Broker("broker-a", master).Shutdown(t.Context()) },
 	} {
 		time.Sleep(7 * time.Second)
-		require.NoError(t, handOver(masterOf(c)))
-		_, err := p.Send(t.Context(), text("T", "%d", i))
+		require.NoError(t, handOver(rig.MasterOf(c)))
+		_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 		require.NoError(t, err)
 		time.Sleep(time.Millisecond)
 		assert.Len(t, r.triesSoFar(), i+1)

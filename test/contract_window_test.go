@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // leaveWindow closes a consumer on pulls that has finished b and c, but not a.
@@ -60,23 +61,23 @@ func (r *trial) seekAndRestart(offset int64) {
 }
 
 func TestLightQueueKeepsItsCountOfAttempts(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		mqtest.Publish(t, c, text("T", "other"), &pocketmq.Message{Topic: "T", Body: []byte("a"), LightQueues: []string{"%LMQ%box"}})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		mqtest.Publish(t, c, rig.Text("T", "other"), &pocketmq.Message{Topic: "T", Body: []byte("a"), LightQueues: []string{"%LMQ%box"}})
+		var in rig.Inbox
 		cfg := pocketmq.ConsumerConfig{
-			Group: "G", Subscriptions: all("%LMQ%box"), LightParent: "T", From: pocketmq.FromFirstOffset, MaxReconsume: 4, Orderly: true,
-			Handler: in.failing("", func(*pocketmq.MessageExt) error { return errFails }),
+			Group: "G", Subscriptions: rig.All("%LMQ%box"), LightParent: "T", From: pocketmq.FromFirstOffset, MaxReconsume: 4, Orderly: true,
+			Handler: failingHandler(&in, "", func(*pocketmq.MessageExt) error { return errFails }),
 		}
-		co := consumer(t, c, cfg)
+		co := rig.Consumer(t, c, cfg)
 		time.Sleep(1500 * time.Millisecond)
 		require.NoError(t, co.Close())
 		cfg.Orderly = false
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		time.Sleep(10 * time.Minute)
 		var counts []int
-		for _, a := range in.arrivals() {
-			counts = append(counts, a.msg.ReconsumeTimes)
+		for _, a := range in.Arrivals() {
+			counts = append(counts, a.Msg.ReconsumeTimes)
 		}
 		assert.Equal(t, countsUpTo(4), counts)
 	})
@@ -98,12 +99,12 @@ func TestWindowOfAClosedConsumer(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 		}},
 		"survives a restart": {want: onlyA, between: (*trial).restart},
-		"survives a failover": {want: onlyA, groups: trio(), between: func(r *trial) {
-			require.NoError(r.t, r.c.Kill("broker-a", masterOf(r.c)))
+		"survives a failover": {want: onlyA, groups: rig.Trio(), between: func(r *trial) {
+			require.NoError(r.t, r.c.Kill("broker-a", rig.MasterOf(r.c)))
 			time.Sleep(time.Minute)
 		}},
 		"ends at a reset": {want: every, between: func(r *trial) {
-			require.NoError(r.t, r.c.Admin().SetOffset(r.t.Context(), "G", queue("T", "broker-a", 0), 0))
+			require.NoError(r.t, r.c.Admin().SetOffset(r.t.Context(), "G", rig.Queue("T", "broker-a", 0), 0))
 		}},
 		"ends at a lower commit": {want: every, between: func(r *trial) {
 			require.NoError(r.t, r.commit(3, nil))
@@ -122,7 +123,7 @@ func TestWindowOfAClosedConsumer(t *testing.T) {
 			r.seekAndRestart(1)
 		}},
 		"ends when a client with its own filter follows the queue": {want: every, between: func(r *trial) {
-			_, err := dial(r.t, r.c, "broker-a").PullMessage(r.t.Context(), &protocol.PullMessageRequest{Group: "G", Topic: "T", MaxMessages: 1, HasExpression: true, Expression: "*", Suspend: time.Second})
+			_, err := rig.Dial(r.t, r.c, "broker-a").PullMessage(r.t.Context(), &protocol.PullMessageRequest{Group: "G", Topic: "T", MaxMessages: 1, HasExpression: true, Expression: "*", Suspend: time.Second})
 			require.NoError(r.t, err)
 			r.restart()
 		}},
@@ -148,11 +149,11 @@ func TestWindowOfAClosedConsumer(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := &trial{t: t, way: pushPull, tries: map[string][]int{}, c: run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: tc.groups})}
+			rig.Bubble(t, func(t *testing.T) {
+				r := &trial{t: t, way: pushPull, tries: map[string][]int{}, c: rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: tc.groups})}
 				defer r.close()
 				if tc.groups != nil {
-					awaitGroup(t, r.c)
+					rig.AwaitGroup(t, r.c)
 				}
 				r.leaveWindow()
 				tc.between(r)
@@ -165,7 +166,7 @@ func TestWindowOfAClosedConsumer(t *testing.T) {
 
 // crash ends the consumers without a last commit.
 func (r *trial) crash() {
-	refusal := r.c.Inject(pocketmq.Fault{Code: protocol.CodeUpdateConsumerOffset, Err: errTrial})
+	refusal := r.c.Inject(pocketmq.Fault{Code: protocol.CodeUpdateConsumerOffset, Err: rig.ErrTrial})
 	defer refusal.Remove()
 	for _, m := range r.members {
 		ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
@@ -194,8 +195,8 @@ func TestWindowOfASlowMessage(t *testing.T) {
 			r.send("d")
 			time.Sleep(reportTime)
 		}},
-		"survives a failover": {want: onlyA, groups: trio(), during: func(r *trial) {
-			require.NoError(r.t, r.c.Kill("broker-a", masterOf(r.c)))
+		"survives a failover": {want: onlyA, groups: rig.Trio(), during: func(r *trial) {
+			require.NoError(r.t, r.c.Kill("broker-a", rig.MasterOf(r.c)))
 			time.Sleep(time.Minute)
 		}},
 		"is not undone by a report that a reset overtakes": {
@@ -209,12 +210,12 @@ func TestWindowOfASlowMessage(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: tc.groups})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: tc.groups})
 				r := &trial{t: t, way: pushPull, tries: map[string][]int{}, c: c}
 				defer r.close()
 				if tc.groups != nil {
-					awaitGroup(t, r.c)
+					rig.AwaitGroup(t, r.c)
 				}
 				r.beginSlowMessage()
 				time.Sleep(reportTime)
@@ -228,14 +229,14 @@ func TestWindowOfASlowMessage(t *testing.T) {
 }
 
 func TestWindowOfASlowMessageAddsNoAttempt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := &trial{t: t, way: pushPull, tries: map[string][]int{}, c: run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})}
+	rig.Bubble(t, func(t *testing.T) {
+		r := &trial{t: t, way: pushPull, tries: map[string][]int{}, c: rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})}
 		defer r.close()
 		r.c.Inject(pocketmq.Fault{Code: protocol.CodeConsumerSendMsgBack, Times: 1, Delay: 2 * time.Second})
 		r.start(func(_ context.Context, body string) error {
 			if body == "a" && len(r.triesSoFar()["a"]) == 1 {
 				time.Sleep(14 * time.Second) // a report overlaps its send-back
-				return errTrial
+				return rig.ErrTrial
 			}
 			return nil
 		})

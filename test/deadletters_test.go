@@ -14,9 +14,12 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
-func giveUpAll(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(errTrial) }
+func giveUpAll(context.Context, []*pocketmq.MessageExt) error {
+	return pocketmq.DeadLetter(rig.ErrTrial)
+}
 
 // deadLetters makes n dead letters of group g, oldest first.
 func (r *retentionRig) deadLetters(n, noise int) []*pocketmq.MessageExt {
@@ -58,7 +61,7 @@ func TestADeletedDeadLetterStaysDeleted(t *testing.T) {
 		return func(r *retentionRig) {
 			require.NoError(r.t, stop(r.c, "broker-a", 0))
 			require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
-			r.p = producer(r.t, r.c, pocketmq.ProducerConfig{})
+			r.p = rig.Producer(r.t, r.c, pocketmq.ProducerConfig{})
 		}
 	}
 	for name, tc := range map[string]struct {
@@ -79,17 +82,17 @@ func TestADeletedDeadLetterStaysDeleted(t *testing.T) {
 		"backup": {then: func(r *retentionRig) {
 			dir := r.t.TempDir()
 			require.NoError(r.t, r.c.Backup(r.t.Context(), dir))
-			stop(r.t, r.c)
+			rig.Stop(r.t, r.c)
 			*r = retentionRig{t: r.t}
 			restored := newKeepingRig(r.t, func(cfg *pocketmq.ClusterConfig) { cfg.Dir = dir })
 			r.c, r.p = restored.c, restored.p
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
 					if tc.failover {
-						withFailover(cfg)
+						rig.WithFailover(cfg)
 					}
 				})
 				ctx, letters, dlq := t.Context(), r.deadLetters(6, 3), message.DLQTopic("g")
@@ -104,9 +107,9 @@ func TestADeletedDeadLetterStaysDeleted(t *testing.T) {
 				assert.Len(t, r.listed(pocketmq.Query{Key: "k3"}), 1)
 				assert.Contains(t, r.c.Master("broker-a").Status().Kept, pocketmq.KeptMessages{Group: "g", Topic: dlq, Messages: 3})
 				assert.Error(t, r.c.Admin().ResendDeadLetter(ctx, letters[2]))
-				assert.ErrorIs(t, second(r.c.Admin().DeleteDeadLetters(ctx, "g", []string{letters[1].MsgID, letters[2].MsgID})), pocketmq.ErrNotFound)
+				assert.ErrorIs(t, rig.ErrorOf(r.c.Admin().DeleteDeadLetters(ctx, "g", []string{letters[1].MsgID, letters[2].MsgID})), pocketmq.ErrNotFound)
 				for _, pop := range []bool{false, true} {
-					assert.Equal(t, want, r.consume(pocketmq.ConsumerConfig{Group: fmt.Sprint(pop), Subscriptions: all(dlq), From: pocketmq.FromFirstOffset, Pop: pop}))
+					assert.Equal(t, want, r.consume(pocketmq.ConsumerConfig{Group: fmt.Sprint(pop), Subscriptions: rig.All(dlq), From: pocketmq.FromFirstOffset, Pop: pop}))
 				}
 
 				deleted, err := r.c.Admin().DeleteDeadLetters(ctx, "g", nil)
@@ -114,7 +117,7 @@ func TestADeletedDeadLetterStaysDeleted(t *testing.T) {
 				assert.Len(t, deleted, 3)
 				assert.Zero(t, r.stored(dlq))
 				r.outlastRetention()
-				assert.Less(t, r.logBytes(), int64(2*smallFile))
+				assert.Less(t, r.logBytes(), int64(2*rig.SmallFile))
 				assert.Empty(t, r.lost())
 			})
 		})
@@ -122,10 +125,10 @@ func TestADeletedDeadLetterStaysDeleted(t *testing.T) {
 }
 
 func TestAResentDeadLetterThatFailsAgainIsANewOne(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		letters := r.deadLetters(3, 0)
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: giveUpAll})
+		rig.Consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: giveUpAll})
 		r.c.Inject(pocketmq.Fault{Code: protocol.CodeDeleteDeadLetters, Delay: 2 * time.Second}) // the resends fail meanwhile
 		ids, err := r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "g", nil)
 		require.NoError(t, err)
@@ -138,29 +141,29 @@ func TestAResentDeadLetterThatFailsAgainIsANewOne(t *testing.T) {
 	})
 }
 
-func (r *limitRig) fillWithDeadLetters(size int) {
+func fillWithDeadLetters(r *rig.LimitedBroker, size int) {
 	for range 3 { // retention frees the originals in between
-		for r.send(size) == nil {
+		for r.Send(size) == nil {
 			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
 	}
-	assert.ErrorContains(r.t, r.fill(size), "dead letters of consumer group G: resend or delete them")
+	assert.ErrorContains(r.T, r.Fill(size), "dead letters of consumer group G: resend or delete them")
 }
 
 func TestAFullBrokerResendsItsDeadLettersInParts(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{2000, 20000} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := newLimitRig(t, keeping(0))
-				co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: giveUpAll})
-				r.fillWithDeadLetters(size)
+			rig.Bubble(t, func(t *testing.T) {
+				r := rig.NewLimitedBroker(t, rig.KeepingConfig(0))
+				co := rig.Consumer(t, r.Cluster, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: giveUpAll})
+				fillWithDeadLetters(r, size)
 				time.Sleep(time.Minute)
 				require.NoError(t, co.Shutdown(t.Context()))
-				_, handled := r.consume(pocketmq.ConsumerConfig{}, 0)
+				_, handled := r.Consume(pocketmq.ConsumerConfig{}, 0)
 				for {
-					ids, err := r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)
+					ids, err := r.Cluster.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)
 					time.Sleep(time.Minute)
 					if err == nil {
 						break
@@ -168,32 +171,32 @@ func TestAFullBrokerResendsItsDeadLettersInParts(t *testing.T) {
 					require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 					require.NotEmpty(t, ids, "%v", err)
 				}
-				r.requireConsumed(handled)
+				r.RequireConsumed(handled)
 			})
 		})
 	}
 }
 
 func TestDeletingDeadLettersFreesAFullBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newLimitRig(t, keeping(0))
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: giveUpAll})
-		r.fillWithDeadLetters(1000)
-		letters, err := r.c.Admin().DeadLetters(t.Context(), "G", pocketmq.Query{OldestFirst: true, Max: -1})
+	rig.Bubble(t, func(t *testing.T) {
+		r := rig.NewLimitedBroker(t, rig.KeepingConfig(0))
+		rig.Consumer(t, r.Cluster, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: giveUpAll})
+		fillWithDeadLetters(r, 1000)
+		letters, err := r.Cluster.Admin().DeadLetters(t.Context(), "G", pocketmq.Query{OldestFirst: true, Max: -1})
 		require.NoError(t, err)
 		var ids []string
 		for _, m := range letters[1:] { // the oldest stays
 			ids = append(ids, m.OffsetMsgID)
 		}
-		require.NoError(t, second(r.c.Admin().DeleteDeadLetters(t.Context(), "G", ids)))
+		require.NoError(t, rig.ErrorOf(r.Cluster.Admin().DeleteDeadLetters(t.Context(), "G", ids)))
 		time.Sleep(time.Minute)
-		require.NoError(t, r.send(1000))
-		assert.True(t, slices.ContainsFunc(mqtest.DeadLetters(t, r.c, "G"), func(m *pocketmq.MessageExt) bool { return m.MsgID == letters[0].MsgID }))
+		require.NoError(t, r.Send(1000))
+		assert.True(t, slices.ContainsFunc(mqtest.DeadLetters(t, r.Cluster, "G"), func(m *pocketmq.MessageExt) bool { return m.MsgID == letters[0].MsgID }))
 	})
 }
 
 func TestDeletedDeadLettersLeaveNoTraceInTheGroups(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		ctx, letters := t.Context(), r.deadLetters(2, 0)
 		r.deleteLetters(letters[1])

@@ -10,18 +10,19 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // On a slow disk, one round of deliveries takes longer than the deletion.
 func TestDeletingATopicDropsTheDelayedMessagesThatAreBeingDelivered(t *testing.T) {
 	kinds := map[string]pocketmq.Message{"timer": {Delay: time.Second}, "delay level": {DelayLevel: 1}}
-	eachInBubble(t, kinds, func(t *testing.T, m pocketmq.Message) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.EachInBubble(t, kinds, func(t *testing.T, m pocketmq.Message) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		m.Topic, m.Body = "T", make([]byte, 12<<10)
 		_, _ = rand.Read(m.Body)
 		for range 80 {
-			require.NoError(t, second(p.Send(t.Context(), new(m))))
+			require.NoError(t, rig.ErrorOf(p.Send(t.Context(), new(m))))
 		}
 		require.NoError(t, c.SlowDisk("broker-a", 0, 10*time.Millisecond))
 		b := c.Master("broker-a")

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // TestDeliveryHistories runs sends and admin changes on a lone broker, both kinds of pair
@@ -25,7 +26,7 @@ import (
 func TestDeliveryHistories(t *testing.T) {
 	t.Parallel()
 	synchronous := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}
-	layouts := [][]pocketmq.BrokerGroup{pair(0, pocketmq.BrokerConfig{}), pair(1, pocketmq.BrokerConfig{}), pair(1, synchronous), trio()}
+	layouts := [][]pocketmq.BrokerGroup{rig.Pair(0, pocketmq.BrokerConfig{}), rig.Pair(1, pocketmq.BrokerConfig{}), rig.Pair(1, synchronous), rig.Trio()}
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(2, 4)), func(t *testing.T, rec *testenv.Run) {
 		groups := slices.Clone(layouts[rec.Seed%uint64(len(layouts))])
 		groups[0].Config.Retention = deliveryRetention
@@ -34,12 +35,12 @@ func TestDeliveryHistories(t *testing.T) {
 		}
 		cfg := pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Logger: rec.Logger()}
 		if rec.Seed%3 == 1 {
-			cfg.Topics = journaledTopics(cfg.Topics)
+			cfg.Topics = rig.JournaledTopics(cfg.Topics)
 		}
-		h := &deliveryHistory{t: t, rec: rec, c: run(t, cfg), group: groups[0], queues: make(map[string]int)}
+		h := &deliveryHistory{t: t, rec: rec, c: rig.Run(t, cfg), group: groups[0], queues: make(map[string]int)}
 		h.run(rec.Seed)
 		h.check()
-		progressPhase{c: h.c, running: []string{"shared"}, topic: "T", retention: deliveryRetention}.run(t, rec)
+		rig.ProgressPhase{Cluster: h.c, Running: []string{"shared"}, Topic: "T", Retention: deliveryRetention}.Run(t, rec)
 		runRestartPhase(t, rec, h.c, cfg)
 	})
 }
@@ -53,7 +54,7 @@ type deliveryHistory struct {
 	c     *pocketmq.Cluster
 	group pocketmq.BrokerGroup
 
-	clustering, broadcasting inbox
+	clustering, broadcasting rig.Inbox
 	official                 []string       // what the reader without epochs got
 	acked                    []string       // bodies
 	queues                   map[string]int // acknowledged queue counts; 0 = deleted
@@ -61,9 +62,9 @@ type deliveryHistory struct {
 
 func (h *deliveryHistory) run(seed uint64) {
 	t, c := h.t, h.c
-	consumer(t, c, pocketmq.ConsumerConfig{Group: "shared", Subscriptions: all("T"), ReuseMessages: seed%2 == 0, Handler: cloning(h.clustering.handler(""))})
-	consumer(t, c, pocketmq.ConsumerConfig{Group: "each", Model: pocketmq.Broadcasting, Subscriptions: all("T"), ReuseMessages: seed%2 == 1, Handler: cloning(h.broadcasting.handler(""))})
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "shared", Subscriptions: rig.All("T"), ReuseMessages: seed%2 == 0, Handler: cloning(h.clustering.Handler(""))})
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "each", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), ReuseMessages: seed%2 == 1, Handler: cloning(h.broadcasting.Handler(""))})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	end := time.Now().Add(time.Minute)
 	ctx, cancel := context.WithDeadline(t.Context(), end.Add(80*time.Second))
 	defer cancel()
@@ -77,7 +78,7 @@ func (h *deliveryHistory) run(seed uint64) {
 	wg.Go(func() { h.readLikeAnOfficialClient(ctx) })
 	wg.Go(func() {
 		for i := 0; time.Now().Before(end); i++ {
-			_, err := p.Send(ctx, text("T", "%d", i))
+			_, err := p.Send(ctx, rig.Text("T", "%d", i))
 			h.rec.Op("send %d to T: %v", i, err)
 			if err == nil {
 				h.acked = append(h.acked, fmt.Sprint(i))
@@ -133,7 +134,7 @@ func (h *deliveryHistory) fault(rng *rand.Rand) {
 	}
 	time.Sleep(down)
 	require.NoError(t, c.Restart(t.Context(), "broker-a", id))
-	awaitGroup(t, c)
+	rig.AwaitGroup(t, c)
 }
 
 // readLikeAnOfficialClient keeps its offset across reconnects, and names no epoch.
@@ -164,10 +165,10 @@ func (h *deliveryHistory) readLikeAnOfficialClient(ctx context.Context) {
 }
 
 func (h *deliveryHistory) check() {
-	t, stored := h.t, logsAgree(h.t, h.c, time.Second)
+	t, stored := h.t, rig.AwaitEqualLogs(h.t, h.c, time.Second)
 	require.NotEmpty(t, stored)
-	assert.Empty(t, missing(stored, h.clustering.bodies()), "clustering group")
-	assert.Empty(t, missing(stored, h.broadcasting.bodies()), "broadcasting group")
+	assert.Empty(t, missing(stored, h.clustering.Bodies()), "clustering group")
+	assert.Empty(t, missing(stored, h.broadcasting.Bodies()), "broadcasting group")
 	assert.Empty(t, missing(stored, h.official), "reader without epochs")
 	if h.group.Config.Replication == pocketmq.SyncReplication {
 		assert.Empty(t, missing(h.acked, stored), "acknowledged messages")

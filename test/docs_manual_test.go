@@ -75,7 +75,7 @@ func runSnippets(t *testing.T, files map[string]string, build string, args ...st
 	return string(out)
 }
 
-// warningsScope declares startCluster, which prints the warnings that the manual's clusters would log.
+// warningsScope declares StartCluster, which prints the warnings that the manual's clusters would log.
 const warningsScope = `
 import (
 	"context"

@@ -14,9 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pocketmq/pocketmq"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
 )
 
 func TestDocsNameTestsThatExist(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/fault"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // Each test provokes the problem of one entry of docs/troubleshooting.md, checks the texts that the
@@ -116,18 +117,18 @@ func (x *trouble) happened(e pocketmq.Event) {
 func handled(context.Context, []*pocketmq.MessageExt) error { return nil }
 
 func TestTroubleNoRoute(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		x := inTrouble(t, "No route")
-		c := run(t, pocketmq.ClusterConfig{
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{DisableAutoCreateTopic: true}}},
 			Topics: map[string]int{"orders": 4}, Logger: x.logger(),
 		})
-		ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(ctx, text("order", "x"))
+		ctx, admin, p := t.Context(), c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(ctx, rig.Text("order", "x"))
 		require.ErrorIs(t, err, pocketmq.ErrNoRoute)
 		x.quoted(err.Error())
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: all("order"), Handler: in.handler("one")})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: rig.All("order"), Handler: in.Handler("one")})
 		synctest.Wait()
 		x.logged(slog.LevelWarn, "subscribed topic has no route; waiting for it")
 
@@ -140,37 +141,37 @@ func TestTroubleNoRoute(t *testing.T) {
 
 		err = admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "order", ReadQueues: 4})
 		require.NoError(t, err)
-		_, err = p.Send(ctx, text("order", "x"))
+		_, err = p.Send(ctx, rig.Text("order", "x"))
 		require.NoError(t, err)
 		time.Sleep(time.Second)
 		synctest.Wait()
-		assert.Len(t, in.arrivals(), 1)
+		assert.Len(t, in.Arrivals(), 1)
 	})
 }
 
 func TestTextsExplainNoNameServer(t *testing.T) {
-	ofMemory(t, "the page shows errors in memory, which name nodes besides their addresses")
-	bubble(t, func(t *testing.T) {
+	rig.SkipUnlessMemory(t, "the page shows errors in memory, which name nodes besides their addresses")
+	rig.Bubble(t, func(t *testing.T) {
 		x := expectTexts(t, `send failed: no name server responded for the route of topic "orders":
 ns-0 (127.0.0.1:9876): connection refused`)
-		c := run(t, pocketmq.ClusterConfig{NameServerAddrs: []string{"127.0.0.1:9876"}, Topics: map[string]int{"orders": 4}, Logger: x.logger()})
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServerAddrs: []string{"127.0.0.1:9876"}, Topics: map[string]int{"orders": 4}, Logger: x.logger()})
 		ctx := t.Context()
-		old := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := old.Send(ctx, text("orders", "x"))
+		old := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := old.Send(ctx, rig.Text("orders", "x"))
 		require.NoError(t, err)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		require.NoError(t, c.KillNameServer(0))
-		_, err = p.Send(ctx, text("orders", "x"))
+		_, err = p.Send(ctx, rig.Text("orders", "x"))
 		require.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		require.NotErrorIs(t, err, pocketmq.ErrNoRoute)
 		x.quoted(err.Error())
-		_, err = old.Send(ctx, text("orders", "x"))
+		_, err = old.Send(ctx, rig.Text("orders", "x"))
 		require.NoError(t, err, "a client with a cached route continues")
 
 		require.NoError(t, c.RestartNameServer(ctx, 0))
 		ns := c.NameServer(0).Status()
 		assert.Len(t, ns.Brokers, 1)
-		_, err = p.Send(ctx, text("orders", "x"))
+		_, err = p.Send(ctx, rig.Text("orders", "x"))
 		require.NoError(t, err)
 	})
 }
@@ -179,25 +180,25 @@ func TestTroubleFlappingBroker(t *testing.T) {
 	t.Parallel()
 	const title = "Flapping broker"
 	flapping := func(t *testing.T, x *trouble, timings pocketmq.Timings) (*pocketmq.Cluster, func() (gone, moves int)) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b", Addrs: []string{"127.0.0.1:10911"}, Config: pocketmq.BrokerConfig{Timings: timings}}},
-			Topics: map[string]int{"orders": 4}, OnEvent: events.add, Logger: x.logger(),
+			Topics: map[string]int{"orders": 4}, OnEvent: events.Add, Logger: x.logger(),
 		})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Handler: handled})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Handler: handled})
 		return c, func() (gone, moves int) {
 			synctest.Wait()
-			all := eventsOf[pocketmq.BrokerExpired](&events)
+			all := rig.EventsOf[pocketmq.BrokerExpired](&events)
 			if len(all) > 0 {
 				x.happened(all[0])
 				x.logged(slog.LevelWarn, "broker dropped")
 			}
-			return len(all), len(eventsOf[pocketmq.Rebalanced](&events)) - 1
+			return len(all), len(rig.EventsOf[pocketmq.Rebalanced](&events)) - 1
 		}
 	}
 	t.Run("registers too seldom", func(t *testing.T) {
-		ofMemory(t, "a connection that is idle for as long ends, and the broker's registration with it")
-		bubble(t, func(t *testing.T) {
+		rig.SkipUnlessMemory(t, "a connection that is idle for as long ends, and the broker's registration with it")
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
 			c, count := flapping(t, x, pocketmq.Timings{BrokerRegister: 3 * time.Minute})
 			time.Sleep(2 * time.Minute)
@@ -217,12 +218,12 @@ func TestTroubleFlappingBroker(t *testing.T) {
 		})
 	})
 	t.Run("its link breaks", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
 			c, count := flapping(t, x, pocketmq.Timings{})
 			for range 10 {
-				links(t, c).Cut("broker-b/0", "ns-0")
-				links(t, c).Heal("broker-b/0", "ns-0")
+				rig.Links(t, c).Cut("broker-b/0", "ns-0")
+				rig.Links(t, c).Heal("broker-b/0", "ns-0")
 				time.Sleep(time.Minute)
 			}
 			gone, _ := count()
@@ -235,18 +236,18 @@ func TestTroubleFlappingBroker(t *testing.T) {
 }
 
 func TestTroubleBacklog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		x := inTrouble(t, "Backlog")
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
-		ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
+		ctx, admin, p := t.Context(), c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		cfg := pocketmq.ConsumerConfig{
-			Group: "billing", InstanceName: "one", Subscriptions: all("orders"), Concurrency: 1,
+			Group: "billing", InstanceName: "one", Subscriptions: rig.All("orders"), Concurrency: 1,
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { time.Sleep(1100 * time.Millisecond); return nil },
 		}
-		co := consumer(t, c, cfg)
+		co := rig.Consumer(t, c, cfg)
 		send := func() {
 			for i := range 200 {
-				_, err := p.Send(ctx, text("orders", "%d", i))
+				_, err := p.Send(ctx, rig.Text("orders", "%d", i))
 				require.NoError(t, err)
 			}
 		}
@@ -271,7 +272,7 @@ func TestTroubleBacklog(t *testing.T) {
 
 		require.NoError(t, co.Shutdown(ctx))
 		cfg.Concurrency = 20
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		begin := time.Now()
 		require.NoError(t, c.WaitGroup(ctx, "billing", caughtUp))
 		assert.Less(t, time.Since(begin), 15*time.Second)
@@ -292,27 +293,27 @@ func groupOf(t testing.TB, c *pocketmq.Cluster, name string) pocketmq.GroupStatu
 }
 
 func TestTroubleSlavesAreMissing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		x := inTrouble(t, "Slaves are missing")
-		c := run(t, pocketmq.ClusterConfig{
-			Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}), Topics: map[string]int{"orders": 1}, Logger: x.logger(),
+		c := rig.Run(t, pocketmq.ClusterConfig{
+			Groups: rig.Pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}), Topics: map[string]int{"orders": 1}, Logger: x.logger(),
 		})
-		ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(ctx, text("orders", "x"))
+		ctx, p := t.Context(), rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(ctx, rig.Text("orders", "x"))
 		require.NoError(t, err)
-		links(t, c).Drop("broker-a/0", "broker-a/1")
-		result, err := p.Send(ctx, text("orders", "x"))
+		rig.Links(t, c).Drop("broker-a/0", "broker-a/1")
+		result, err := p.Send(ctx, rig.Text("orders", "x"))
 		require.ErrorIs(t, err, pocketmq.ErrFlushSlaveTimeout)
 		require.NotNil(t, result)
 		x.quoted(err.Error())
 		require.NoError(t, c.Kill("broker-a", 1))
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 		time.Sleep(20 * time.Second)
-		_, err = p.Send(ctx, text("orders", "x"))
+		_, err = p.Send(ctx, rig.Text("orders", "x"))
 		require.ErrorIs(t, err, pocketmq.ErrSlaveNotAvailable)
 		x.quoted(err.Error())
 
-		links(t, c).Cut("broker-a/0", "broker-a/1")
+		rig.Links(t, c).Cut("broker-a/0", "broker-a/1")
 		err = c.Restart(ctx, "broker-a", 1)
 		require.NoError(t, err)
 		time.Sleep(time.Second)
@@ -325,14 +326,14 @@ func TestTroubleSlavesAreMissing(t *testing.T) {
 		assert.False(t, master.Slaves[0].Connected)
 		behind := c.Broker("broker-a", 1).Status().Master.Err
 		assert.Error(t, behind)
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 		time.Sleep(6 * time.Second)
-		_, err = p.Send(ctx, text("orders", "x"))
+		_, err = p.Send(ctx, rig.Text("orders", "x"))
 		require.NoError(t, err)
 
-		cfg := ledTwice(t)
+		cfg := rig.ElectedTwice(t)
 		require.NoError(t, os.RemoveAll(filepath.Join(cfg.Dir, "controller")))
-		_, err = startCluster(ctx, t, cfg)
+		_, err = rig.StartCluster(ctx, t, cfg)
 		require.Error(t, err)
 		_, said, _ := strings.Cut(err.Error(), "start: ")
 		said, _, _ = strings.Cut(said, ":")
@@ -342,7 +343,7 @@ func TestTroubleSlavesAreMissing(t *testing.T) {
 
 func TestTroubleSendFailed(t *testing.T) {
 	t.Parallel()
-	ofMemory(t, "the page shows errors in memory, which name nodes besides their addresses")
+	rig.SkipUnlessMemory(t, "the page shows errors in memory, which name nodes besides their addresses")
 	const title = "Send failed"
 	addrs := func(cfg ...pocketmq.BrokerConfig) []pocketmq.BrokerGroup {
 		gs := []pocketmq.BrokerGroup{{Name: "broker-a", Addrs: []string{"127.0.0.1:10911"}}, {Name: "broker-b", Addrs: []string{"127.0.0.1:10912"}}}
@@ -360,26 +361,26 @@ func TestTroubleSendFailed(t *testing.T) {
 		return strings.NewReplacer("broker-a", "broker-b", "broker-b", "broker-a", "10911", "10912", "10912", "10911").Replace(text)
 	}
 	t.Run("brokers are gone", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
-			c := run(t, pocketmq.ClusterConfig{Groups: addrs(), Topics: map[string]int{"orders": 4}})
-			ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{})
-			_, err := p.Send(ctx, text("orders", "x"))
+			c := rig.Run(t, pocketmq.ClusterConfig{Groups: addrs(), Topics: map[string]int{"orders": 4}})
+			ctx, p := t.Context(), rig.Producer(t, c, pocketmq.ProducerConfig{})
+			_, err := p.Send(ctx, rig.Text("orders", "x"))
 			require.NoError(t, err)
 			require.NoError(t, c.Kill("broker-a", 0))
 			require.NoError(t, c.Kill("broker-b", 0))
-			_, err = p.Send(ctx, text("orders", "x"))
+			_, err = p.Send(ctx, rig.Text("orders", "x"))
 			require.ErrorIs(t, err, pocketmq.ErrUnreachable)
 			x.quoted(ordered(err))
 			require.NoError(t, c.Restart(ctx, "broker-a", 0))
-			_, err = p.Send(ctx, text("orders", "x"))
+			_, err = p.Send(ctx, rig.Text("orders", "x"))
 			require.NoError(t, err, "one is enough")
 		})
 	})
 	t.Run("a broker is avoided", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Groups: addrs(), Topics: map[string]int{"orders": 4}})
-			p := producer(t, c, pocketmq.ProducerConfig{Fault: fault.V5()})
+		rig.Bubble(t, func(t *testing.T) {
+			c := rig.Run(t, pocketmq.ClusterConfig{Groups: addrs(), Topics: map[string]int{"orders": 4}})
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{Fault: fault.V5()})
 			h := c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, Delay: 600 * time.Millisecond})
 			brokersOfTopic(t, p, "orders", 8) // each of the queues at least once, or its broker is avoided
 			table := p.FaultTable()
@@ -392,13 +393,13 @@ func TestTroubleSendFailed(t *testing.T) {
 		})
 	})
 	t.Run("brokers are unresponsive", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
-			c := run(t, pocketmq.ClusterConfig{Groups: addrs(), Topics: map[string]int{"orders": 4}})
-			ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
+			c := rig.Run(t, pocketmq.ClusterConfig{Groups: addrs(), Topics: map[string]int{"orders": 4}})
+			ctx, admin, p := t.Context(), c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
 			brokersOfTopic(t, p, "orders", 8) // there are sessions with both
 			lost := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, DropReply: true})
-			m := text("orders", "x")
+			m := rig.Text("orders", "x")
 			m.Keys = []string{"order-17"}
 			_, err := p.Send(ctx, m)
 			require.ErrorIs(t, err, pocketmq.ErrTimeout)
@@ -413,16 +414,16 @@ func TestTroubleSendFailed(t *testing.T) {
 		})
 	})
 	t.Run("disk is full", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
 			var free atomic.Int64
 			free.Store(201 << 20)
-			c := run(t, pocketmq.ClusterConfig{
+			c := rig.Run(t, pocketmq.ClusterConfig{
 				Dir: t.TempDir(), Topics: map[string]int{"orders": 4},
 				Groups: addrs(pocketmq.BrokerConfig{FreeBytes: func(string) (int64, error) { return free.Load(), nil }})[:1],
 			})
-			ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
-			_, err := p.Send(ctx, text("orders", "x"))
+			ctx, p := t.Context(), rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+			_, err := p.Send(ctx, rig.Text("orders", "x"))
 			require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 			b := c.Broker("broker-a", 0)
 			x.quoted(strings.ReplaceAll(err.Error(), b.Dir(), "/data/broker-a-0"))
@@ -431,40 +432,40 @@ func TestTroubleSendFailed(t *testing.T) {
 			x.quoted(strings.ReplaceAll(st.Reason, b.Dir(), "/data/broker-a-0"))
 			free.Store(1 << 40)
 			time.Sleep(11 * time.Second) // the guard looks every 10 s
-			_, err = p.Send(ctx, text("orders", "x"))
+			_, err = p.Send(ctx, rig.Text("orders", "x"))
 			require.NoError(t, err)
 		})
 	})
 	t.Run("a backlog fills the limit", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
-			c := run(t, pocketmq.ClusterConfig{
+			c := rig.Run(t, pocketmq.ClusterConfig{
 				Dir: t.TempDir(), Durable: true, MaxBytes: 4 << 20, Topics: map[string]int{"orders": 4}, Subscriptions: map[string][]string{"billing": {"orders"}},
 			})
-			ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+			ctx, p := t.Context(), rig.Producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
 			send := func() error {
-				return second(p.Send(ctx, &pocketmq.Message{Topic: "orders", Body: make([]byte, 300<<10)}))
+				return rig.ErrorOf(p.Send(ctx, &pocketmq.Message{Topic: "orders", Body: make([]byte, 300<<10)}))
 			}
 			for send() == nil {
 				time.Sleep(time.Minute)
 			}
-			x.quoted("[DISK_FULL] " + remarkOf(t, send()))
+			x.quoted("[DISK_FULL] " + rig.RemarkOf(t, send()))
 			require.NoError(t, c.Admin().SkipBacklog(ctx, "billing", "orders"))
 			time.Sleep(time.Minute)
 			require.NoError(t, send())
 		})
 	})
 	t.Run("brokers are busy", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
-			c := run(t, pocketmq.ClusterConfig{Groups: addrs(), Topics: map[string]int{"orders": 4}})
-			ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{Retries: 1})
+			c := rig.Run(t, pocketmq.ClusterConfig{Groups: addrs(), Topics: map[string]int{"orders": 4}})
+			ctx, p := t.Context(), rig.Producer(t, c, pocketmq.ProducerConfig{Retries: 1})
 			h := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: &pocketmq.Error{Code: protocol.SystemBusy, Remark: "too many requests"}})
-			_, err := p.SendTo(ctx, queue("orders", "broker-b", 0), text("orders", "x"))
+			_, err := p.SendTo(ctx, rig.Queue("orders", "broker-b", 0), rig.Text("orders", "x"))
 			require.ErrorIs(t, err, pocketmq.ErrBrokerBusy)
 			x.quoted(err.Error())
 			h.Remove()
-			_, err = p.Send(ctx, text("orders", "x"))
+			_, err = p.Send(ctx, rig.Text("orders", "x"))
 			require.NoError(t, err)
 		})
 	})
@@ -476,7 +477,7 @@ func members(t testing.TB, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig, nam
 	var out []*pocketmq.Consumer
 	for _, name := range names {
 		cfg.InstanceName = name
-		out = append(out, consumer(t, c, cfg))
+		out = append(out, rig.Consumer(t, c, cfg))
 	}
 	synctest.Wait()
 	return out
@@ -493,11 +494,11 @@ func TestTroubleUnevenConsumption(t *testing.T) {
 		}
 		return len(g.Members) > 0
 	}
-	cfg := pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Handler: handled}
+	cfg := pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Handler: handled}
 	t.Run("queues are no multiple of members", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
 			ctx, admin := t.Context(), c.Admin()
 			cs := members(t, c, cfg, "one", "three", "two")
 			soon, cancel := context.WithTimeout(ctx, time.Minute)
@@ -517,9 +518,9 @@ func TestTroubleUnevenConsumption(t *testing.T) {
 		})
 	})
 	t.Run("one broker has the topic", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")})
-			ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
+		rig.Bubble(t, func(t *testing.T) {
+			c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")})
+			ctx, admin, p := t.Context(), c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
 			err := admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "orders", ReadQueues: 4, Brokers: []string{"broker-a"}})
 			require.NoError(t, err)
 			assert.Len(t, brokersOfTopic(t, p, "orders", 16), 1)
@@ -534,14 +535,14 @@ func TestTroubleUnevenConsumption(t *testing.T) {
 		})
 	})
 	t.Run("one key has most messages", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
-			ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
+		rig.Bubble(t, func(t *testing.T) {
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
+			ctx, admin, p := t.Context(), c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
 			used := func(key func(i int) string) (n int) {
 				before, err := admin.TopicStats(ctx, "orders")
 				require.NoError(t, err)
 				for i := range 100 {
-					m := text("orders", "x")
+					m := rig.Text("orders", "x")
 					m.ShardingKey = key(i)
 					_, err := p.Send(ctx, m)
 					require.NoError(t, err)
@@ -566,7 +567,7 @@ func brokersOfTopic(t *testing.T, p *pocketmq.Producer, topic string, n int) map
 	t.Helper()
 	out := make(map[string]int)
 	for range n {
-		res, err := p.Send(t.Context(), text(topic, "x"))
+		res, err := p.Send(t.Context(), rig.Text(topic, "x"))
 		require.NoError(t, err)
 		out[res.Queue.BrokerName]++
 	}
@@ -574,17 +575,17 @@ func brokersOfTopic(t *testing.T, p *pocketmq.Producer, topic string, n int) map
 }
 
 func TestTextsExplainConsumerIdle(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		x := expectTexts(t, `ConsumerIdle{Group:billing Client:127.0.0.1@two Topic:orders Members:3 Queues:2 Strategy:AVG}
 level=WARN msg="consumer has no assigned queue in a topic; add queues or remove consumers"
 client=127.0.0.1@two group=billing topic=orders members=3 queues=2`)
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2}, OnEvent: events.add, Logger: x.logger()})
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2}, OnEvent: events.Add, Logger: x.logger()})
 		ctx, admin := t.Context(), c.Admin()
-		cs := members(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Handler: handled}, "one", "three", "two")
+		cs := members(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Handler: handled}, "one", "three", "two")
 		co := cs[2]
 		time.Sleep(time.Minute)
-		idle := eventsOf[pocketmq.ConsumerIdle](&events)
+		idle := rig.EventsOf[pocketmq.ConsumerIdle](&events)
 		require.Len(t, idle, 1)
 		x.happened(idle[0])
 		x.logged(slog.LevelWarn, "consumer has no assigned queue in a topic; add queues or remove consumers")
@@ -601,25 +602,25 @@ client=127.0.0.1@two group=billing topic=orders members=3 queues=2`)
 }
 
 func TestTroubleMembersSubscribeDifferently(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		x := inTrouble(t, "Members subscribe differently")
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2, "refunds": 2}, OnEvent: events.add, Logger: x.logger()})
-		ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		one := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: all("orders"), Handler: in.handler("one")})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", InstanceName: "two", Subscriptions: all("orders", "refunds"), Handler: in.handler("two")})
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2, "refunds": 2}, OnEvent: events.Add, Logger: x.logger()})
+		ctx, admin, p := t.Context(), c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		one := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: rig.All("orders"), Handler: in.Handler("one")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", InstanceName: "two", Subscriptions: rig.All("orders", "refunds"), Handler: in.Handler("two")})
 		time.Sleep(time.Minute)
-		reports := eventsOf[pocketmq.SubscriptionsDiffer](&events)
+		reports := rig.EventsOf[pocketmq.SubscriptionsDiffer](&events)
 		require.NotEmpty(t, reports)
 		x.happened(reports[0])
 		x.logged(slog.LevelWarn, "consumers of this group subscribe differently; messages may be skipped")
 		for i := range 20 {
-			_, err := p.Send(ctx, text("refunds", "%d", i))
+			_, err := p.Send(ctx, rig.Text("refunds", "%d", i))
 			require.NoError(t, err)
 		}
 		time.Sleep(time.Minute)
-		assert.Less(t, len(in.arrivals()), 20, "some queues of refunds fell to a member that does not want them")
+		assert.Less(t, len(in.Arrivals()), 20, "some queues of refunds fell to a member that does not want them")
 
 		g, err := admin.Group(ctx, "billing")
 		require.NoError(t, err)
@@ -631,25 +632,25 @@ func TestTroubleMembersSubscribeDifferently(t *testing.T) {
 		require.NoError(t, err)
 		assert.Empty(t, groupOf(t, c, "billing").Differ)
 		time.Sleep(time.Minute)
-		assert.Equal(t, numbers(20), in.bodies())
+		assert.Equal(t, rig.Numbers(20), in.Bodies())
 	})
 }
 
 func TestTroubleFailingMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		x := inTrouble(t, "Messages fail again and again")
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Logger: x.logger()})
-		ctx, admin, p := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Logger: x.logger()})
+		ctx, admin, p := t.Context(), c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var broken atomic.Bool
 		broken.Store(true)
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "billing", InstanceName: "one", Subscriptions: all("orders"), MaxReconsume: 2,
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "billing", InstanceName: "one", Subscriptions: rig.All("orders"), MaxReconsume: 2,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				if broken.Load() {
 					return errors.New("no such order")
 				}
-				in.put("one", msgs)
+				in.Put("one", msgs)
 				return nil
 			},
 		})
@@ -666,18 +667,18 @@ func TestTroubleFailingMessages(t *testing.T) {
 		assert.EqualValues(t, 3, st.SentBack)
 		stats, err := admin.TopicStats(ctx, "%DLQ%billing")
 		require.NoError(t, err)
-		assert.EqualValues(t, 1, stats[queue("%DLQ%billing", "broker-a", 0)].MaxOffset)
+		assert.EqualValues(t, 1, stats[rig.Queue("%DLQ%billing", "broker-a", 0)].MaxOffset)
 
 		broken.Store(false)
-		var others inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "audit", Subscriptions: all("orders"), From: pocketmq.FromEnd, Handler: others.handler("audit")})
+		var others rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "audit", Subscriptions: rig.All("orders"), From: pocketmq.FromEnd, Handler: others.Handler("audit")})
 		ids, err := admin.ResendAndDeleteDeadLetters(ctx, "billing", nil)
 		require.NoError(t, err)
 		assert.Len(t, ids, 1)
 		time.Sleep(2 * time.Second)
-		require.Equal(t, []string{"x"}, in.bodies())
-		assert.Equal(t, "paid", in.arrivals()[0].msg.Tag)
-		assert.Empty(t, others.bodies())
+		require.Equal(t, []string{"x"}, in.Bodies())
+		assert.Equal(t, "paid", in.Arrivals()[0].Msg.Tag)
+		assert.Empty(t, others.Bodies())
 	})
 }
 
@@ -685,19 +686,19 @@ func TestTroubleOrderlyQueueStuck(t *testing.T) {
 	t.Parallel()
 	const title = "Orderly queue stuck"
 	t.Run("a message always fails", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Logger: x.logger()})
-			ctx, admin, q := t.Context(), c.Admin(), queue("orders", "broker-a", 0)
-			sendAll(t, producer(t, c, pocketmq.ProducerConfig{}), q, "good", "bad", "later")
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Logger: x.logger()})
+			ctx, admin, q := t.Context(), c.Admin(), rig.Queue("orders", "broker-a", 0)
+			sendAll(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), q, "good", "bad", "later")
 			s := sequence{fail: func(m *pocketmq.MessageExt) error {
 				if string(m.Body) == "bad" {
 					return errors.New("no such order")
 				}
 				return nil
 			}}
-			co := consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "billing", InstanceName: "one", Subscriptions: all("orders"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("one"),
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "billing", InstanceName: "one", Subscriptions: rig.All("orders"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("one"),
 			})
 			time.Sleep(time.Minute)
 			x.logged(slog.LevelWarn, "handler failed; the queue is blocked until the retry")
@@ -713,32 +714,32 @@ func TestTroubleOrderlyQueueStuck(t *testing.T) {
 		})
 	})
 	t.Run("a message may fail three times", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
-			q := queue("orders", "broker-a", 0)
-			sendAll(t, producer(t, c, pocketmq.ProducerConfig{}), q, "good", "bad", "later")
+		rig.Bubble(t, func(t *testing.T) {
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
+			q := rig.Queue("orders", "broker-a", 0)
+			sendAll(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), q, "good", "bad", "later")
 			s := sequence{fail: failing("bad", 100)}
-			consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "billing", Subscriptions: all("orders"), Orderly: true, MaxReconsume: 2, From: pocketmq.FromFirstOffset, Handler: s.handler("one"),
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "billing", Subscriptions: rig.All("orders"), Orderly: true, MaxReconsume: 2, From: pocketmq.FromFirstOffset, Handler: s.handler("one"),
 			})
 			time.Sleep(time.Minute)
 			assert.Equal(t, []string{"good", "bad", "bad", "bad", "later"}, s.bodies())
 			stats, err := c.Admin().TopicStats(t.Context(), "%DLQ%billing")
 			require.NoError(t, err)
-			assert.EqualValues(t, 1, stats[queue("%DLQ%billing", "broker-a", 0)].MaxOffset)
+			assert.EqualValues(t, 1, stats[rig.Queue("%DLQ%billing", "broker-a", 0)].MaxOffset)
 		})
 	})
 	t.Run("a dead member has the lock", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			x := inTrouble(t, title)
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Logger: x.logger()})
-			q := queue("orders", "broker-a", 0)
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}, Logger: x.logger()})
+			q := rig.Queue("orders", "broker-a", 0)
 			var s sequence
-			cfg := pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: all("orders"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("")}
-			vanish(t, c, consumer(t, c, cfg))
-			sendAll(t, producer(t, c, pocketmq.ProducerConfig{}), q, "x")
+			cfg := pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: rig.All("orders"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("")}
+			vanish(t, c, rig.Consumer(t, c, cfg))
+			sendAll(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), q, "x")
 			cfg.InstanceName = "two"
-			two := consumer(t, c, cfg)
+			two := rig.Consumer(t, c, cfg)
 			time.Sleep(30 * time.Second)
 			assert.Empty(t, two.Assignment())
 			assert.Empty(t, s.bodies())
@@ -747,12 +748,12 @@ func TestTroubleOrderlyQueueStuck(t *testing.T) {
 			x.quoted(fmt.Sprint(atBroker.Locks))
 			require.NoError(t, two.Shutdown(t.Context()))
 			cfg.InstanceName = "one" // the lock is its own
-			one := consumer(t, c, cfg)
+			one := rig.Consumer(t, c, cfg)
 			synctest.Wait()
 			assert.Equal(t, []string{"x"}, s.bodies(), "at once")
 			vanish(t, c, one)
 			cfg.InstanceName = "two"
-			two = consumer(t, c, cfg)
+			two = rig.Consumer(t, c, cfg)
 			time.Sleep(pocketmq.DefaultTimings().LockExpire + time.Second)
 			synctest.Wait()
 			assert.Len(t, two.Assignment(), 1)
@@ -761,12 +762,12 @@ func TestTroubleOrderlyQueueStuck(t *testing.T) {
 }
 
 func TestTextsExplainDuplicateClient(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		x := expectTexts(t, `consumer 127.0.0.1@one: start: duplicate client: group "billing" has a running client
 with id "127.0.0.1@one" on this transport; set a different InstanceName`)
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2}})
-		cfg := pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: all("orders"), Handler: handled}
-		consumer(t, c, cfg)
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2}})
+		cfg := pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: rig.All("orders"), Handler: handled}
+		rig.Consumer(t, c, cfg)
 		_, err := c.StartConsumer(t.Context(), cfg)
 		require.ErrorIs(t, err, pocketmq.ErrDuplicateClient)
 		x.quoted(err.Error())

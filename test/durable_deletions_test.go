@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // deletionRig is a durable cluster with the messages of deletionRig.stock.
@@ -31,16 +32,16 @@ type remains map[string]string
 // stock gives the groups g and h a backlog in T and U, a retry from R, and two dead letters.
 func (r *deletionRig) stock() remains {
 	for _, body := range []string{"retry", "dead1", "dead2"} {
-		require.NoError(r.t, second(r.p.Send(r.ctx, text("R", "%s", body))))
+		require.NoError(r.t, rig.ErrorOf(r.p.Send(r.ctx, rig.Text("R", "%s", body))))
 	}
 	stocked := remains{"first unread": "0"}
 	for _, group := range []string{"g", "h"} {
-		r.consume(pocketmq.ConsumerConfig{Group: group, Subscriptions: all("R"), Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+		r.consume(pocketmq.ConsumerConfig{Group: group, Subscriptions: rig.All("R"), Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			if string(m.Body) == "retry" {
-				return pocketmq.RetryIn(errTrial, time.Minute)
+				return pocketmq.RetryIn(rig.ErrTrial, time.Minute)
 			}
 			time.Sleep(time.Millisecond) // so that the dead letters have an order
-			return pocketmq.DeadLetter(errTrial)
+			return pocketmq.DeadLetter(rig.ErrTrial)
 		})})
 		maps.Copy(stocked, remains{group + " T": "old new timer", group + " U": "0", group + " R": "retry", group + " dead": "dead1 dead2"})
 	}
@@ -64,8 +65,8 @@ func (r *deletionRig) drain() remains {
 	}
 	read := func(group string, topics ...string) {
 		r.noise(20)
-		time.Sleep(2 * pastRetention)
-		r.consume(pocketmq.ConsumerConfig{Group: group, Subscriptions: all(topics...), Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+		time.Sleep(2 * rig.PastRetention)
+		r.consume(pocketmq.ConsumerConfig{Group: group, Subscriptions: rig.All(topics...), Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			add(group+" "+m.Topic, m)
 			return nil
 		})})
@@ -91,7 +92,7 @@ func TestADeletionOnRequestRemovesOnlyWhatItNames(t *testing.T) {
 		assert.ElementsMatch(r.t, want, r.consume(cfg))
 		return nil
 	}
-	eachInBubble(t, map[string]deletion{
+	rig.EachInBubble(t, map[string]deletion{
 		"DeleteTopic": {func(r *deletionRig) error {
 			require.NoError(r.t, r.admin.DeleteTopic(r.ctx, "T"))
 			return r.admin.CreateTopic(r.ctx, pocketmq.TopicConfig{Name: "T"})
@@ -99,31 +100,31 @@ func TestADeletionOnRequestRemovesOnlyWhatItNames(t *testing.T) {
 		"DeleteDeadLetters": {func(r *deletionRig) error {
 			letters, err := r.admin.DeadLetters(r.ctx, "g", pocketmq.Query{})
 			require.NoError(r.t, err)
-			return second(r.admin.DeleteDeadLetters(r.ctx, "g", []string{letters[0].MsgID}))
+			return rig.ErrorOf(r.admin.DeleteDeadLetters(r.ctx, "g", []string{letters[0].MsgID}))
 		}, remains{"g dead": "dead1"}},
 		"Reset is refused": {func(r *deletionRig) error {
 			assert.ErrorContains(r.t, r.c.Reset(r.ctx), "it would delete the data")
 			return nil
 		}, nil},
-		"a recall": {func(r *deletionRig) error { return second(r.p.Recall(r.ctx, "T", r.recall)) }, remains{"g T": "old new", "h T": "old new"}},
+		"a recall": {func(r *deletionRig) error { return rig.ErrorOf(r.p.Recall(r.ctx, "T", r.recall)) }, remains{"g T": "old new", "h T": "old new"}},
 		"a rollback": {func(r *deletionRig) error {
 			p := r.deciding(pocketmq.TransactionCommit)
 			for body, state := range map[string]pocketmq.TransactionState{"open": pocketmq.TransactionUnknown, "undone": pocketmq.TransactionRollback} {
 				local := func(context.Context) (pocketmq.TransactionState, error) { return state, nil }
-				require.NoError(r.t, second(p.SendInTransaction(r.ctx, text("U", "%s", body), local)))
+				require.NoError(r.t, rig.ErrorOf(p.SendInTransaction(r.ctx, rig.Text("U", "%s", body), local)))
 			}
 			return nil
 		}, remains{"g U": "0 open", "h U": "0 open"}},
 		"cleanUnusedTopic": {func(r *deletionRig) error {
-			return callAs(r.t, r.c.Transport(), r.c.Master("broker-a"), acl.Credentials{}, &protocol.CleanUnusedTopicsRequest{})
+			return rig.CallAs(r.t, r.c.Transport(), r.c.Master("broker-a"), acl.Credentials{}, &protocol.CleanUnusedTopicsRequest{})
 		}, nil},
 		"SkipBacklog":  {func(r *deletionRig) error { return r.admin.SkipBacklog(r.ctx, "g", "T") }, remains{"g T": "timer"}},
-		"ResetOffsets": {func(r *deletionRig) error { return second(r.admin.ResetOffsets(r.ctx, "g", "T", r.between)) }, remains{"g T": "new timer"}},
+		"ResetOffsets": {func(r *deletionRig) error { return rig.ErrorOf(r.admin.ResetOffsets(r.ctx, "g", "T", r.between)) }, remains{"g T": "new timer"}},
 		"FromEnd": {func(r *deletionRig) error {
-			return reading(r, pocketmq.ConsumerConfig{Group: "first", Subscriptions: all("T", "unread"), From: pocketmq.FromEnd})
+			return reading(r, pocketmq.ConsumerConfig{Group: "first", Subscriptions: rig.All("T", "unread"), From: pocketmq.FromEnd})
 		}, remains{"first unread": ""}},
 		"FromTime": {func(r *deletionRig) error {
-			return reading(r, pocketmq.ConsumerConfig{Group: "first", Subscriptions: all("T", "unread"), From: pocketmq.FromTime(r.between)}, "new")
+			return reading(r, pocketmq.ConsumerConfig{Group: "first", Subscriptions: rig.All("T", "unread"), From: pocketmq.FromTime(r.between)}, "new")
 		}, remains{"first unread": ""}},
 		"a filter": {func(r *deletionRig) error {
 			return reading(r, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("new")}}, "new")
@@ -132,18 +133,18 @@ func TestADeletionOnRequestRemovesOnlyWhatItNames(t *testing.T) {
 		"DeleteGroup":        {func(r *deletionRig) error { return r.admin.DeleteGroup(r.ctx, "g") }, remains{"g T": "", "g U": "", "g R": ""}},
 		"no retry queues": {func(r *deletionRig) error {
 			require.NoError(r.t, r.admin.UpdateGroup(r.ctx, "g", pocketmq.GroupUpdate{RetryQueues: new(-1)}))
-			fail := func(context.Context, []*pocketmq.MessageExt) error { return errTrial }
-			return reading(r, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("U"), Handler: fail})
+			fail := func(context.Context, []*pocketmq.MessageExt) error { return rig.ErrTrial }
+			return reading(r, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("U"), Handler: fail})
 		}, remains{"g U": ""}},
 		"MaxAge": {func(r *deletionRig) error {
 			return r.admin.UpdateTopic(r.ctx, "U", pocketmq.TopicUpdate{MaxAge: time.Minute})
 		}, remains{"g U": "", "h U": ""}},
 	}, func(t *testing.T, tc deletion) {
-		rig := newDurableRig(t, func(cfg *pocketmq.ClusterConfig) {
+		durable := newDurableRig(t, func(cfg *pocketmq.ClusterConfig) {
 			maps.Copy(cfg.Topics, map[string]int{"U": 1, "R": 1, "unread": 1})
 			cfg.Subscriptions = map[string][]string{"g": {"T", "U", "R"}, "h": {"T", "U", "R"}}
 		})
-		r := &deletionRig{retentionRig: rig, ctx: t.Context(), admin: rig.c.Admin()}
+		r := &deletionRig{retentionRig: durable, ctx: t.Context(), admin: durable.c.Admin()}
 		want := r.stock()
 		require.NoError(t, tc.request(r))
 		maps.Copy(want, tc.changes)

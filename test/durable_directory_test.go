@@ -13,6 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // directoryRig starts clusters on one directory. The first one is durable.
@@ -37,45 +38,38 @@ func declaring(groups ...string) func(*pocketmq.ClusterConfig) {
 }
 
 func (r *directoryRig) reopen(durable bool) {
-	stop(r.t, r.c)
+	rig.Stop(r.t, r.c)
 	time.Sleep(time.Second)
 	r.cfg.Durable = durable
-	r.c = run(r.t, r.cfg)
+	r.c = rig.Run(r.t, r.cfg)
 	time.Sleep(time.Millisecond) // that of the start may count as durable
-	r.p = producer(r.t, r.c, pocketmq.ProducerConfig{})
-	consumer(r.t, r.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: all("noise"), Handler: new(inbox).handler("")})
+	r.p = rig.Producer(r.t, r.c, pocketmq.ProducerConfig{})
+	rig.Consumer(r.t, r.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: rig.All("noise"), Handler: new(rig.Inbox).Handler("")})
 }
 
 func (r *retentionRig) sendMessage(m pocketmq.Message, body string) {
 	m.Topic, m.Body = "T", []byte(body)
-	require.NoError(r.t, second(r.p.Send(r.t.Context(), &m)))
+	require.NoError(r.t, rig.ErrorOf(r.p.Send(r.t.Context(), &m)))
 }
 
 // deciding starts a producer that responds to every check with a state.
 func (r *retentionRig) deciding(state pocketmq.TransactionState) *pocketmq.Producer {
-	return producer(r.t, r.c, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+	return rig.Producer(r.t, r.c, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 		return state, nil
 	}})
 }
 
 func (r *retentionRig) openTransaction(body string) {
 	undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
-	require.NoError(r.t, second(r.deciding(pocketmq.TransactionUnknown).SendInTransaction(r.t.Context(), text("T", "%s", body), undecided)))
-}
-
-func eachInBubble[T any](t *testing.T, cases map[string]T, f func(*testing.T, T)) {
-	t.Parallel()
-	for name, tc := range cases {
-		t.Run(name, func(t *testing.T) { bubble(t, func(t *testing.T) { f(t, tc) }) })
-	}
+	require.NoError(r.t, rig.ErrorOf(r.deciding(pocketmq.TransactionUnknown).SendInTransaction(r.t.Context(), rig.Text("T", "%s", body), undecided)))
 }
 
 func TestAStartWithoutDurableDeletesOnlyItsOwnMessages(t *testing.T) {
-	eachInBubble(t, map[string]func(*directoryRig){
+	rig.EachInBubble(t, map[string]func(*directoryRig){
 		"closed":   func(*directoryRig) {},
 		"power":    func(r *directoryRig) { require.NoError(r.t, r.c.PowerOff("broker-a", 0)) },
 		"twice":    func(r *directoryRig) { r.reopen(false) },
-		"for size": func(r *directoryRig) { r.cfg.Groups[0].Config.RetentionBytes = 3 * smallFile },
+		"for size": func(r *directoryRig) { r.cfg.Groups[0].Config.RetentionBytes = 3 * rig.SmallFile },
 		"restored": func(r *directoryRig) {
 			r.cfg.Dir = r.t.TempDir()
 			require.NoError(r.t, r.c.Backup(r.t.Context(), r.cfg.Dir))
@@ -96,8 +90,8 @@ func TestAStartWithoutDurableDeletesOnlyItsOwnMessages(t *testing.T) {
 		assert.Contains(t, r.c.Master("broker-a").Status().Kept, pocketmq.KeptMessages{Group: "g", Topic: "T", Messages: 5})
 		r.outlastRetention()
 		assert.EqualValues(t, 7, r.lost()["g T age"]+r.lost()["g T size"])
-		assert.Equal(t, numbers(5), r.receive("T"))
-		assert.Equal(t, numbers(5), r.consume(pocketmq.ConsumerConfig{Group: "pops", Pop: true}))
+		assert.Equal(t, rig.Numbers(5), r.receive("T"))
+		assert.Equal(t, rig.Numbers(5), r.consume(pocketmq.ConsumerConfig{Group: "pops", Pop: true}))
 		r.outlastRetention()
 		assert.Zero(t, r.stored("T"))
 		assert.EqualValues(t, 7, r.lost()["g T age"]+r.lost()["g T size"], "each loss is reported once")
@@ -105,12 +99,12 @@ func TestAStartWithoutDurableDeletesOnlyItsOwnMessages(t *testing.T) {
 }
 
 func TestAStartWithoutDurableWarnsUntilTheDurableMessagesAreFinished(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t, declaring("g"))
 		r.sendMessage(pocketmq.Message{Delay: 3 * time.Minute}, "0")
 		warns := func() bool {
-			var log warningLines
-			r.cfg.Logger = log.logger()
+			var log rig.WarningLines
+			r.cfg.Logger = log.Logger()
 			r.reopen(false)
 			time.Sleep(150 * time.Second)
 			return strings.Contains(log.String(), "the directory was durable")
@@ -118,24 +112,24 @@ func TestAStartWithoutDurableWarnsUntilTheDurableMessagesAreFinished(t *testing.
 		assert.True(t, warns())
 		assert.True(t, warns(), "the message is scheduled")
 		assert.True(t, warns(), "the message is unconsumed")
-		assert.Equal(t, numbers(1), r.receive("T"))
+		assert.Equal(t, rig.Numbers(1), r.receive("T"))
 		time.Sleep(time.Minute)
 		assert.False(t, warns())
 	})
 }
 
 func TestAStartWithoutDurableSyncsTheRetryOfADurableMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t, declaring("g"))
 		r.send("T", 0, 1, 0)
 		r.cfg.Timings.FlushInterval = time.Hour
 		r.reopen(false)
-		r.consume(pocketmq.ConsumerConfig{Group: "g", Handler: func(context.Context, []*pocketmq.MessageExt) error { return errTrial }})
+		r.consume(pocketmq.ConsumerConfig{Group: "g", Handler: func(context.Context, []*pocketmq.MessageExt) error { return rig.ErrTrial }})
 		time.Sleep(6 * time.Second) // the offsets are saved
 		require.NoError(t, r.c.PowerOff("broker-a", 0))
 		time.Sleep(time.Minute)
 		r.reopen(false)
-		assert.Equal(t, numbers(1), r.receive("T"))
+		assert.Equal(t, rig.Numbers(1), r.receive("T"))
 	})
 }
 
@@ -144,11 +138,11 @@ func TestAStartWithoutDurableKeepsATopicForItsFirstSubscription(t *testing.T) {
 		m   pocketmq.Message
 		cfg pocketmq.ConsumerConfig
 	}
-	eachInBubble(t, map[string]reading{
+	rig.EachInBubble(t, map[string]reading{
 		"pulls": {},
 		"POP":   {cfg: pocketmq.ConsumerConfig{Pop: true}},
 		"lite":  {pocketmq.Message{LiteTopic: "name"}, pocketmq.ConsumerConfig{LiteTopics: true}},
-		"light": {pocketmq.Message{LightQueues: []string{"%LMQ%q"}}, pocketmq.ConsumerConfig{LightParent: "T", Subscriptions: all("%LMQ%q")}},
+		"light": {pocketmq.Message{LightQueues: []string{"%LMQ%q"}}, pocketmq.ConsumerConfig{LightParent: "T", Subscriptions: rig.All("%LMQ%q")}},
 	}, func(t *testing.T, tc reading) {
 		r := newDirectoryRig(t)
 		for _, durable := range []bool{false, true, false} {
@@ -165,7 +159,7 @@ func TestAStartWithoutDurableKeepsATopicForItsFirstSubscription(t *testing.T) {
 }
 
 func TestADurableMessageStaysDurableWhenItIsDeliveredLater(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t, declaring("g"))
 		for _, delay := range []pocketmq.Message{{DelayLevel: 3}, {DelayLevel: 8}, {Delay: 5 * time.Second}, {Delay: 4 * time.Minute}} {
 			r.sendMessage(delay, "delayed")
@@ -185,7 +179,7 @@ func TestADurableMessageStaysDurableWhenItIsDeliveredLater(t *testing.T) {
 }
 
 func TestTheRetriesAndDeadLettersOfADurableMessageAreDurable(t *testing.T) {
-	eachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
+	rig.EachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
 		r := newDirectoryRig(t, declaring("g"))
 		r.sendMessage(pocketmq.Message{}, "retried")
 		r.sendMessage(pocketmq.Message{Tag: "dead"}, "dead")
@@ -193,9 +187,9 @@ func TestTheRetriesAndDeadLettersOfADurableMessageAreDurable(t *testing.T) {
 		r.sendMessage(pocketmq.Message{Tag: "dead"}, "weak")
 		r.consume(pocketmq.ConsumerConfig{Group: "g", Pop: pop, Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			if m.Tag == "dead" {
-				return pocketmq.DeadLetter(errTrial)
+				return pocketmq.DeadLetter(rig.ErrTrial)
 			}
-			return errTrial
+			return rig.ErrTrial
 		})})
 		r.outlastRetention()
 		assert.Equal(t, []string{"retried"}, r.consume(pocketmq.ConsumerConfig{Group: "g", Pop: pop}))
@@ -206,27 +200,27 @@ func TestTheRetriesAndDeadLettersOfADurableMessageAreDurable(t *testing.T) {
 }
 
 func TestAReplicaThatNeverHadDurableKeepsDurableMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t)
 		r.send("T", 0, 5, 1)
-		withFailover(&r.cfg)
+		rig.WithFailover(&r.cfg)
 		r.reopen(false)
 		time.Sleep(time.Minute)
 		r.send("T", 5, 9, 1)
 		require.NoError(t, r.c.Kill("broker-a", 0))
 		time.Sleep(time.Minute)
 		r.outlastRetention()
-		assert.Equal(t, numbers(5), r.receive("T"))
+		assert.Equal(t, rig.Numbers(5), r.receive("T"))
 	})
 }
 
 func withSmallestLimit(cfg *pocketmq.ClusterConfig) {
-	cfg.Groups = pair(0, pocketmq.BrokerConfig{MaxBytes: 4 << 20})
+	cfg.Groups = rig.Pair(0, pocketmq.BrokerConfig{MaxBytes: 4 << 20})
 }
 
 // sendLarge sends up to n messages of 64 KiB, and stops at an error.
 func (r *retentionRig) sendLarge(n int) (sent int, _ error) {
-	p := producer(r.t, r.c, pocketmq.ProducerConfig{CompressOver: -1, Retries: -1})
+	p := rig.Producer(r.t, r.c, pocketmq.ProducerConfig{CompressOver: -1, Retries: -1})
 	for ; sent < n; sent++ {
 		if _, err := p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 64<<10)}); err != nil {
 			return sent, err
@@ -237,29 +231,29 @@ func (r *retentionRig) sendLarge(n int) (sent int, _ error) {
 }
 
 func TestAFullDirectoryDrainsWithoutDurable(t *testing.T) {
-	eachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
+	rig.EachInBubble(t, map[string]bool{"pulls": false, "POP": true}, func(t *testing.T, pop bool) {
 		r := newDirectoryRig(t, declaring("g"), withSmallestLimit)
 		sent, err := r.sendLarge(100)
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 		r.reopen(false)
-		var in inbox
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Pop: pop, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+		var in rig.Inbox
+		rig.Consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Pop: pop, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 			if msgs[0].ReconsumeTimes == 0 {
-				return errTrial
+				return rig.ErrTrial
 			}
-			return in.handler("")(ctx, msgs)
+			return in.Handler("")(ctx, msgs)
 		}})
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute) // a full broker retries few at a time
 		defer cancel()
 		require.NoError(t, r.c.WaitConsumed(ctx, "g"))
 		time.Sleep(20 * time.Second)
-		assert.Equal(t, sent, len(in.bodies()))
-		assert.NoError(t, second(r.sendLarge(20)))
+		assert.Equal(t, sent, len(in.Bodies()))
+		assert.NoError(t, rig.ErrorOf(r.sendLarge(20)))
 	})
 }
 
 func TestAStartWithoutDurableStaysWithinItsLimit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t, declaring("g"), withSmallestLimit)
 		r.send("T", 0, 5, 0)
 		r.reopen(false)
@@ -268,13 +262,13 @@ func TestAStartWithoutDurableStaysWithinItsLimit(t *testing.T) {
 			time.Sleep(50 * time.Microsecond) // the limit is reached before the first periodic flush
 		}
 		got := r.receive("T")
-		assert.Subset(t, got, numbers(5))
+		assert.Subset(t, got, rig.Numbers(5))
 		assert.EqualValues(t, 1305-len(got), r.lost()["g T space"])
 	})
 }
 
 func TestALiteGroupReleasesNoDurableMessageWithoutAName(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t)
 		r.sendMessage(pocketmq.Message{}, "unnamed")
 		r.sendMessage(pocketmq.Message{LiteTopic: "name"}, "named")
@@ -291,15 +285,15 @@ func TestNoPathDropsADurableMessage(t *testing.T) {
 		c.Name = "T"
 		require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), c))
 	}
-	eachInBubble(t, map[string]func(*directoryRig){
+	rig.EachInBubble(t, map[string]func(*directoryRig){
 		"the topic's retention": func(r *directoryRig) { put(r, pocketmq.TopicConfig{ReadQueues: 4, Retention: time.Second}) },
 		"size": func(r *directoryRig) {
-			r.cfg.Groups[0].Config.RetentionBytes = 3 * smallFile
+			r.cfg.Groups[0].Config.RetentionBytes = 3 * rig.SmallFile
 			r.reopen(true)
 		},
 		"a full disk": func(r *directoryRig) {
 			require.NoError(r.t, r.c.FullDisk("broker-a", 0, true))
-			time.Sleep(pastRetention)
+			time.Sleep(rig.PastRetention)
 			require.NoError(r.t, r.c.FullDisk("broker-a", 0, false))
 			time.Sleep(time.Minute)
 		},
@@ -317,9 +311,9 @@ func TestNoPathDropsADurableMessage(t *testing.T) {
 			put(r, pocketmq.TopicConfig{ReadQueues: 1})
 		},
 		"an expired subscription": func(r *directoryRig) {
-			require.NoError(r.t, second(r.c.Admin().ResetOffsets(r.t.Context(), "noise", "T", time.UnixMilli(1))))
+			require.NoError(r.t, rig.ErrorOf(r.c.Admin().ResetOffsets(r.t.Context(), "noise", "T", time.UnixMilli(1))))
 			require.NoError(r.t, r.c.Admin().CreateSubscription(r.t.Context(), "other", "T"))
-			time.Sleep(2 * pastRetention)
+			time.Sleep(2 * rig.PastRetention)
 			r.send("T", 8, 12, 1) // these are not kept for it
 			r.consume(pocketmq.ConsumerConfig{Group: "other"})
 		},
@@ -335,18 +329,18 @@ func TestNoPathDropsADurableMessage(t *testing.T) {
 	}, func(t *testing.T, path func(*directoryRig)) {
 		r := newDirectoryRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["T"] = 4 })
 		for i := range 8 {
-			require.NoError(t, second(r.p.SendTo(t.Context(), queue("T", "broker-a", i%4), text("T", "%d", i))))
+			require.NoError(t, rig.ErrorOf(r.p.SendTo(t.Context(), rig.Queue("T", "broker-a", i%4), rig.Text("T", "%d", i))))
 		}
 		path(r)
 		r.outlastRetention()
-		assert.Equal(t, numbers(8), r.receive("T"))
+		assert.Equal(t, rig.Numbers(8), r.receive("T"))
 	})
 }
 
 func TestFewerQueuesTakeEffectOnceTheirDurableMessagesAreConsumed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDurableRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["T"] = 4 })
-		require.NoError(t, second(r.p.SendTo(t.Context(), queue("T", "broker-a", 3), text("T", "0"))))
+		require.NoError(t, rig.ErrorOf(r.p.SendTo(t.Context(), rig.Queue("T", "broker-a", 3), rig.Text("T", "0"))))
 		for _, read := range []int{4, 1} {
 			require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
 			got, err := r.c.Admin().TopicSettings(t.Context(), "T")
@@ -360,29 +354,29 @@ func TestFewerQueuesTakeEffectOnceTheirDurableMessagesAreConsumed(t *testing.T) 
 }
 
 func TestDurableKeepsAQueueThatIsNotReadable(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDurableRig(t, declaring("g"), func(cfg *pocketmq.ClusterConfig) { cfg.Strict = true })
 		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{ReadQueues: new(1), WriteQueues: new(2)}))
-		require.NoError(t, second(r.p.SendTo(t.Context(), queue("T", "broker-a", 1), text("T", "0"))))
+		require.NoError(t, rig.ErrorOf(r.p.SendTo(t.Context(), rig.Queue("T", "broker-a", 1), rig.Text("T", "0"))))
 		r.outlastRetention()
 		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{ReadQueues: new(2)}))
-		assert.Equal(t, numbers(1), r.receive("T"))
+		assert.Equal(t, rig.Numbers(1), r.receive("T"))
 	})
 }
 
 func TestALiteTopicWithADurableMessageDoesNotExpire(t *testing.T) {
-	eachInBubble(t, map[string]bool{"with Durable": true, "without": false}, func(t *testing.T, durable bool) {
+	rig.EachInBubble(t, map[string]bool{"with Durable": true, "without": false}, func(t *testing.T, durable bool) {
 		r := newDirectoryRig(t, declaring("g"))
 		require.NoError(t, r.c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{LiteExpiration: 15 * time.Minute}))
 		r.sendMessage(pocketmq.Message{LiteTopic: "name"}, "0")
 		r.reopen(durable)
 		time.Sleep(20 * time.Minute)
-		assert.Equal(t, numbers(1), r.consume(pocketmq.ConsumerConfig{Group: "g", LiteTopics: true}))
+		assert.Equal(t, rig.Numbers(1), r.consume(pocketmq.ConsumerConfig{Group: "g", LiteTopics: true}))
 	})
 }
 
 func TestCompactionSparesUnconsumedDurableValues(t *testing.T) {
-	eachInBubble(t, map[string]bool{"with Durable": true, "without": false}, func(t *testing.T, durable bool) {
+	rig.EachInBubble(t, map[string]bool{"with Durable": true, "without": false}, func(t *testing.T, durable bool) {
 		r := newDirectoryRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.CompactedTopics = map[string]int{"table": 1} })
 		r.receive("table")
 		r.send("table", 0, 1, 0)
@@ -394,7 +388,7 @@ func TestCompactionSparesUnconsumedDurableValues(t *testing.T) {
 }
 
 func TestDurableKeepsADiscardedTransactionUntilItIsConsumed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		const discarded = message.DiscardedTransactionTopic
 		r := newDirectoryRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Config.TransactionMaxChecks = 1 })
 		r.openTransaction("0")
@@ -405,14 +399,14 @@ func TestDurableKeepsADiscardedTransactionUntilItIsConsumed(t *testing.T) {
 		r.outlastRetention()
 		r.outlastRetention()
 		assert.Contains(t, r.c.Master("broker-a").Status().Kept, pocketmq.KeptMessages{Topic: discarded, Messages: 2})
-		assert.Equal(t, numbers(2), r.receive(discarded))
+		assert.Equal(t, rig.Numbers(2), r.receive(discarded))
 		r.outlastRetention()
 		assert.Zero(t, r.stored(discarded))
 	})
 }
 
 func TestTheFirstQueryAfterARestoreIsComplete(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t)
 		r.send("T", 0, 1, 0)
 		r.cfg.Dir = t.TempDir()

@@ -9,18 +9,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const eventAge = 6 * time.Minute
 
 func asEventLog(cfg *pocketmq.ClusterConfig) {
 	cfg.TopicMaxAge = map[string]time.Duration{"T": eventAge}
-	cfg.Groups[0].Config.RetentionBytes = 3 * smallFile
+	cfg.Groups[0].Config.RetentionBytes = 3 * rig.SmallFile
 }
 
 // readFrom polls once as a reader that saves its own position.
 func (r *retentionRig) readFrom(offset int64) []*pocketmq.MessageExt {
-	ctx, q := r.t.Context(), queue("T", "broker-a", 0)
+	ctx, q := r.t.Context(), rig.Queue("T", "broker-a", 0)
 	c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "reader", ManualCommit: true})
 	require.NoError(r.t, err)
 	defer c.Close()
@@ -36,13 +37,13 @@ func TestAnEventLogKeepsItsMessagesForExactlyItsMaxAge(t *testing.T) {
 		do   func(*directoryRig)
 		lost int64
 	}
-	eachInBubble(t, map[string]use{
+	rig.EachInBubble(t, map[string]use{
 		"unread":       {do: func(*directoryRig) {}},
 		"own position": {do: func(r *directoryRig) { r.readFrom(2) }},
 		"consumed":     {do: func(r *directoryRig) { r.receive("T") }},
 		"a stopped group": {lost: 3, do: func(r *directoryRig) {
 			r.receive("T")
-			require.NoError(r.t, r.c.Admin().SetOffset(r.t.Context(), "g", queue("T", "broker-a", 0), 2))
+			require.NoError(r.t, r.c.Admin().SetOffset(r.t.Context(), "g", rig.Queue("T", "broker-a", 0), 2))
 		}},
 		"a start without the settings": {do: func(r *directoryRig) {
 			r.cfg.TopicMaxAge = nil
@@ -57,7 +58,7 @@ func TestAnEventLogKeepsItsMessagesForExactlyItsMaxAge(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.Zero(t, r.stored("T"))
 		var lost int64
-		for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&r.events) {
+		for _, e := range rig.EventsOf[pocketmq.UnconsumedDeleted](&r.events) {
 			if e.Topic == "T" {
 				lost += e.Messages
 			}
@@ -67,40 +68,40 @@ func TestAnEventLogKeepsItsMessagesForExactlyItsMaxAge(t *testing.T) {
 }
 
 func TestAReaderOfAnEventLogCanTellThatItsPositionIsDeleted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDurableRig(t, asEventLog)
 		r.send("T", 0, 5, 0)
 		time.Sleep(eventAge + 15*time.Second)
 		r.send("T", 5, 6, 0)
 		c, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "puller"})
 		require.NoError(t, err)
-		got, err := c.Pull(t.Context(), queue("T", "broker-a", 0), 2, 0)
+		got, err := c.Pull(t.Context(), rig.Queue("T", "broker-a", 0), 2, 0)
 		require.NoError(t, err)
 		assert.Equal(t, pocketmq.PullOffsetIllegal, got.Status)
 		assert.EqualValues(t, 5, got.NextOffset)
 
 		assert.EqualValues(t, 5, r.readFrom(2)[0].QueueOffset)
 		synctest.Wait()
-		jumps := eventsOf[pocketmq.OffsetJumped](&r.events)
+		jumps := rig.EventsOf[pocketmq.OffsetJumped](&r.events)
 		require.Len(t, jumps, 1)
 		assert.Equal(t, [2]int64{2, 5}, [2]int64{jumps[0].From, jumps[0].To})
 	})
 }
 
 func TestAFullEventLogAcceptsSendsOnceMessagesExpire(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDurableRig(t, asEventLog, withSmallestLimit)
 		_, err := r.sendLarge(100)
 		assert.ErrorIs(t, err, pocketmq.ErrDiskFull)
 		assert.ErrorContains(t, err, "maximum age")
 		time.Sleep(eventAge + 30*time.Second)
-		assert.NoError(t, second(r.sendLarge(1)))
+		assert.NoError(t, rig.ErrorOf(r.sendLarge(1)))
 	})
 }
 
 func TestMaxAgeIsASettingOfTheTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		ctx, admin := t.Context(), run(t, pocketmq.ClusterConfig{}).Admin()
+	rig.Bubble(t, func(t *testing.T) {
+		ctx, admin := t.Context(), rig.Run(t, pocketmq.ClusterConfig{}).Admin()
 		ages := func() [2]time.Duration {
 			got, err := admin.TopicSettings(ctx, "T")
 			require.NoError(t, err)
@@ -118,7 +119,7 @@ func TestMaxAgeIsASettingOfTheTopic(t *testing.T) {
 }
 
 func TestAnEventLogReportsWhatAPopGroupMissesBeforeItsFirstMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t, asEventLog)
 		require.Empty(t, r.consume(pocketmq.ConsumerConfig{Group: "g", Pop: true}))
 		r.send("T", 0, 5, 0)
@@ -131,14 +132,14 @@ func TestAnEventLogReportsWhatAPopGroupMissesBeforeItsFirstMessage(t *testing.T)
 func TestAFullEventLogSaysThatItsClockWasSetBack(t *testing.T) {
 	t.Parallel()
 	cfg := pocketmq.ClusterConfig{
-		Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, Topics: map[string]int{"T": 1}, TopicMaxAge: map[string]time.Duration{"T": eventAge},
+		Dir: t.TempDir(), Durable: true, MaxBytes: rig.SmallLimit, Topics: map[string]int{"T": 1}, TopicMaxAge: map[string]time.Duration{"T": eventAge},
 	}
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
-		require.NoError(t, second(producer(t, run(t, cfg), pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "ahead"))))
+		require.NoError(t, rig.ErrorOf(rig.Producer(t, rig.Run(t, cfg), pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "ahead"))))
 	})
 	synctest.Test(t, func(t *testing.T) {
-		p := producer(t, run(t, cfg), pocketmq.ProducerConfig{CompressOver: -1})
+		p := rig.Producer(t, rig.Run(t, cfg), pocketmq.ProducerConfig{CompressOver: -1})
 		var err error
 		for err == nil {
 			_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 32<<10)})

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const (
@@ -39,8 +40,8 @@ type durableLoad struct {
 
 func startDurableLoad(t *testing.T, mode durableMode, messages int) *durableLoad {
 	l := &durableLoad{durableMode: mode, t: t, handled: make(chan struct{}, messages+1)}
-	l.c = run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 4}})
-	l.p = producer(t, l.c, pocketmq.ProducerConfig{})
+	l.c = rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 4}})
+	l.p = rig.Producer(t, l.c, pocketmq.ProducerConfig{})
 	require.NoError(t, l.consume().Shutdown(t.Context())) // the group subscribes before the first send
 	return l
 }
@@ -120,8 +121,8 @@ func (l *durableLoad) consumeWithAll() {
 }
 
 func (l *durableLoad) consume() *pocketmq.Consumer {
-	return consumer(l.t, l.c, pocketmq.ConsumerConfig{
-		Group: "G", Subscriptions: all("T"), Concurrency: durableWorkers, Pop: l.pop, LiteTopics: l.keys > 0,
+	return rig.Consumer(l.t, l.c, pocketmq.ConsumerConfig{
+		Group: "G", Subscriptions: rig.All("T"), Concurrency: durableWorkers, Pop: l.pop, LiteTopics: l.keys > 0,
 		Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
 			l.handled <- struct{}{}
 			return nil
@@ -130,11 +131,11 @@ func (l *durableLoad) consume() *pocketmq.Consumer {
 }
 
 func (l *durableLoad) send(n int) {
-	m := text("T", "%d", n)
+	m := rig.Text("T", "%d", n)
 	if l.keys > 0 {
 		m.LiteTopic = fmt.Sprint("key", n%l.keys)
 	}
-	assert.NoError(l.t, second(l.p.Send(l.t.Context(), m)))
+	assert.NoError(l.t, rig.ErrorOf(l.p.Send(l.t.Context(), m)))
 }
 
 func (l *durableLoad) sendAll(senders, messages int) {

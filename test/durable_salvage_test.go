@@ -8,10 +8,11 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/store"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestSalvageRemovesOnlyTheCorruptDurableMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDirectoryRig(t, declaring("g"))
 		for _, body := range []string{"before", "the corrupt one", "after"} {
 			r.sendMessage(pocketmq.Message{}, body)
@@ -21,7 +22,7 @@ func TestSalvageRemovesOnlyTheCorruptDurableMessage(t *testing.T) {
 		flip(t, b.Dir(), "the corrupt one")
 		plan, err := store.PlanSalvage(t.Context(), b.Dir())
 		require.NoError(t, err)
-		require.NoError(t, second(plan.Apply(t.Context())))
+		require.NoError(t, rig.ErrorOf(plan.Apply(t.Context())))
 
 		r.reopen(false)
 		r.outlastRetention()

@@ -9,12 +9,13 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // newDurableRig is a retentionRig with Durable. A running group consumes its noise.
 func newDurableRig(t *testing.T, change ...func(*pocketmq.ClusterConfig)) *retentionRig {
 	r := newRetentionRig(t, pocketmq.BrokerConfig{}, append(change, func(cfg *pocketmq.ClusterConfig) { cfg.Dir, cfg.Durable = t.TempDir(), true })...)
-	consumer(t, r.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: all("noise"), Handler: new(inbox).handler("")})
+	rig.Consumer(t, r.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: rig.All("noise"), Handler: new(rig.Inbox).Handler("")})
 	return r
 }
 
@@ -33,17 +34,17 @@ func TestDurableKeepsATopicForItsFirstSubscription(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newDurableRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.TopicRetention = map[string]time.Duration{"T": time.Second} })
 				for n := range 20 {
 					if n == 19 {
 						r.outlastRetention()
 					}
 					r.noise(1)
-					require.NoError(t, second(r.p.Send(t.Context(), liteMessage("name", n))))
+					require.NoError(t, rig.ErrorOf(r.p.Send(t.Context(), liteMessage("name", n))))
 				}
 				assert.Contains(t, r.c.Master("broker-a").Status().Kept, pocketmq.KeptMessages{Topic: "T", Messages: 20})
-				assert.ElementsMatch(t, numbers(20), first(r))
+				assert.ElementsMatch(t, rig.Numbers(20), first(r))
 				r.outlastRetention()
 				assert.Zero(t, r.stored("T"), "consumed messages follow the retention")
 				assert.Empty(t, r.lost())
@@ -53,7 +54,7 @@ func TestDurableKeepsATopicForItsFirstSubscription(t *testing.T) {
 }
 
 func TestDurableStartsANewGroupAtTheOldestMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDurableRig(t)
 		r.send("T", 0, 5, 2)
 		r.receive("T")
@@ -67,24 +68,24 @@ func TestDurableStartsANewGroupAtTheOldestMessage(t *testing.T) {
 }
 
 func TestDurableKeepsATopicAgainAfterItsLastSubscription(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newDurableRig(t, withFailover)
+	rig.Bubble(t, func(t *testing.T) {
+		r := newDurableRig(t, rig.WithFailover)
 		r.receive("T")
 		require.NoError(t, r.c.Admin().DeleteGroup(t.Context(), "g"))
-		require.NoError(t, r.c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-b", Config: pocketmq.BrokerConfig{Retention: shortRetention}}))
+		require.NoError(t, r.c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-b", Config: pocketmq.BrokerConfig{Retention: rig.ShortRetention}}))
 		time.Sleep(time.Minute)
 		r.send("T", 0, 10, 1)
 		require.NoError(t, r.c.Kill("broker-a", r.c.Master("broker-a").ID()))
 		time.Sleep(time.Minute)
 		r.outlastRetention()
-		assert.ElementsMatch(t, numbers(10), r.consume(pocketmq.ConsumerConfig{Group: "renamed"}))
+		assert.ElementsMatch(t, rig.Numbers(10), r.consume(pocketmq.ConsumerConfig{Group: "renamed"}))
 	})
 }
 
 func TestDurableReleasesTopicsThatGetNoSubscription(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDurableRig(t, func(cfg *pocketmq.ClusterConfig) {
-			cfg.CompactedTopics, cfg.TopicRetention = map[string]int{"table": 1}, map[string]time.Duration{"T": shortRetention}
+			cfg.CompactedTopics, cfg.TopicRetention = map[string]int{"table": 1}, map[string]time.Duration{"T": rig.ShortRetention}
 		})
 		r.consume(pocketmq.ConsumerConfig{Group: "each", Model: pocketmq.Broadcasting})
 		r.send("T", 0, 5, 1)
@@ -103,9 +104,9 @@ func TestDurableRefusesWhatContradictsIt(t *testing.T) {
 	unclean := pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, ElectUncleanMaster: true}
 	for want, cfg := range map[string]pocketmq.ClusterConfig{
 		"Durable needs Dir":                    {},
-		"needs SyncReplication":                {Dir: dir, Groups: pair(1, pocketmq.BrokerConfig{Failover: true})},
-		"excludes ElectUncleanMaster":          {Dir: dir, Groups: pair(1, unclean)},
-		"Config.Durable is set by the cluster": {Dir: dir, Groups: pair(0, pocketmq.BrokerConfig{Durable: true})},
+		"needs SyncReplication":                {Dir: dir, Groups: rig.Pair(1, pocketmq.BrokerConfig{Failover: true})},
+		"excludes ElectUncleanMaster":          {Dir: dir, Groups: rig.Pair(1, unclean)},
+		"Config.Durable is set by the cluster": {Dir: dir, Groups: rig.Pair(0, pocketmq.BrokerConfig{Durable: true})},
 	} {
 		cfg.Durable = true
 		_, err := pocketmq.StartCluster(t.Context(), cfg)

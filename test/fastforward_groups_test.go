@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // forwardThroughChain sends one message through three groups, of which the last sets a timer.
@@ -22,20 +23,20 @@ func forwardThroughChain(t *testing.T, cfg pocketmq.ConsumerConfig, work time.Du
 	for _, name := range createdBySend {
 		delete(topics, name)
 	}
-	c := run(t, pocketmq.ClusterConfig{Topics: topics})
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	c := rig.Run(t, pocketmq.ClusterConfig{Topics: topics})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	for topic, next := range map[string]pocketmq.Message{
 		"orders": {Topic: "billing"}, "billing": {Topic: "mail"}, "mail": {Topic: "reminders", Delay: 30 * time.Minute},
 	} {
-		cfg.Group, cfg.Subscriptions, next.Body = topic, all(topic), []byte("m")
+		cfg.Group, cfg.Subscriptions, next.Body = topic, rig.All(topic), []byte("m")
 		cfg.Handler = func(ctx context.Context, _ []*pocketmq.MessageExt) error {
 			time.Sleep(work)
 			_, err := p.Send(ctx, &next)
 			return err
 		}
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 	}
-	mqtest.Publish(t, c, text("orders", "m"))
+	mqtest.Publish(t, c, rig.Text("orders", "m"))
 	mqtest.FastForward(t, c, time.Hour)
 	assert.Len(t, mqtest.Messages(t, c, "reminders"), 1)
 	assert.Empty(t, mqtest.Scheduled(t, c))
@@ -71,20 +72,20 @@ func TestWaitConsumedAfterARestartInRealTime(t *testing.T) {
 	for i := range testenv.Size(2, 200) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-			var got inbox
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-				got.put("", msgs)
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+			var got rig.Inbox
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+				got.Put("", msgs)
 				return nil
 			}})
-			mqtest.Publish(t, c, text("T", "before"))
+			mqtest.Publish(t, c, rig.Text("T", "before"))
 			mqtest.WaitConsumed(t, c, "G")
-			require.Contains(t, got.bodies(), "before")
+			require.Contains(t, got.Bodies(), "before")
 			require.NoError(t, c.Kill("broker-a", 0))
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-			mqtest.Publish(t, c, text("T", "after"))
+			mqtest.Publish(t, c, rig.Text("T", "after"))
 			mqtest.WaitConsumed(t, c, "G")
-			assert.Contains(t, got.bodies(), "after")
+			assert.Contains(t, got.Bodies(), "after")
 		})
 	}
 }
@@ -93,11 +94,11 @@ func TestFastForwardTakesOneStepOverTimersThatNoConsumerReads(t *testing.T) {
 	t.Parallel()
 	for _, brokers := range [][]string{{"a"}, {"a", "b"}} {
 		synctest.Test(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Groups: groups(brokers...), Topics: map[string]int{"unread": 1, "T": 1}})
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), MaxReconsume: 2, Handler: func(context.Context, []*pocketmq.MessageExt) error {
+			c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(brokers...), Topics: map[string]int{"unread": 1, "T": 1}})
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), MaxReconsume: 2, Handler: func(context.Context, []*pocketmq.MessageExt) error {
 				return errors.New("failure")
 			}})
-			n, p := testenv.Size(1000, 30000), producer(t, c, pocketmq.ProducerConfig{})
+			n, p := testenv.Size(1000, 30000), rig.Producer(t, c, pocketmq.ProducerConfig{})
 			send := func(m *pocketmq.Message) {
 				_, err := p.Send(t.Context(), m)
 				require.NoError(t, err)
@@ -123,9 +124,9 @@ func TestFastForwardTakesOneStepOverTimersThatNoConsumerReads(t *testing.T) {
 }
 
 func TestFastForwardTakesOneStepOverADelayLevelThatNoConsumerReads(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var want []string
 		for i := range 300 {
 			m := &pocketmq.Message{Topic: "T", Body: fmt.Append(nil, i), DelayLevel: 16}
@@ -145,20 +146,20 @@ func TestFastForwardTakesOneStepOverADelayLevelThatNoConsumerReads(t *testing.T)
 }
 
 func TestFastForwardReportsTheGroupsThatItGaveUpOn(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "loop": 1, "later": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "loop": 1, "later": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		hang := func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() }
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "hung", Subscriptions: all("T"), Handler: hang})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "hung2", Subscriptions: all("T"), Handler: hang, Model: pocketmq.Broadcasting})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "sound", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "loop", Subscriptions: all("loop"), Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error {
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "hung", Subscriptions: rig.All("T"), Handler: hang})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "hung2", Subscriptions: rig.All("T"), Handler: hang, Model: pocketmq.Broadcasting})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "sound", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "loop", Subscriptions: rig.All("loop"), Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error {
 			time.Sleep(100 * time.Millisecond)
-			_, err := p.Send(ctx, text("loop", "m"))
+			_, err := p.Send(ctx, rig.Text("loop", "m"))
 			return err
 		}})
-		simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
-		mqtest.Publish(t, c, text("T", "1"), text("T", "2"), text("loop", "m"), &pocketmq.Message{Topic: "later", Body: []byte("m"), Delay: time.Minute})
+		rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+		mqtest.Publish(t, c, rig.Text("T", "1"), rig.Text("T", "2"), rig.Text("loop", "m"), &pocketmq.Message{Topic: "later", Body: []byte("m"), Delay: time.Minute})
 
 		began := time.Now()
 		stalled, err := c.FastForwardAndReport(t.Context(), time.Hour)
@@ -176,9 +177,9 @@ func TestFastForwardReportsTheGroupsThatItGaveUpOn(t *testing.T) {
 }
 
 func TestWaitGroupShowsThatALagIsUnknown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
 		require.NoError(t, c.Kill("b", 0))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

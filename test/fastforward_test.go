@@ -13,6 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func messageBodies(msgs []*pocketmq.MessageExt) (bodies []string) {
@@ -23,8 +24,8 @@ func messageBodies(msgs []*pocketmq.MessageExt) (bodies []string) {
 }
 
 func TestFastForwardDeliversWhatFallsDueInOrder(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Transport: over})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Transport: over})
 		sent := mqtest.Publish(t, c,
 			&pocketmq.Message{Topic: "T", Body: []byte("1h"), DelayLevel: 17},
 			&pocketmq.Message{Topic: "T", Body: []byte("30m"), DelayLevel: 16},
@@ -44,7 +45,7 @@ func TestFastForwardDeliversWhatFallsDueInOrder(t *testing.T) {
 		}
 		assert.Equal(t, []string{"T 1h in 30m0s", "T later in 1h0m0s", "T 2h in 1h30m0s"}, pending, "a later message keeps its whole delay")
 
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		_, err := p.Recall(t.Context(), "T", sent[2].RecallHandle)
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalOperation, "it was delivered")
 		_, err = p.Recall(t.Context(), "T", sent[4].RecallHandle)
@@ -55,11 +56,11 @@ func TestFastForwardDeliversWhatFallsDueInOrder(t *testing.T) {
 
 func TestAFastForwardSurvivesRestartsFailoverAndRetention(t *testing.T) {
 	t.Parallel()
-	for name, groups := range map[string][]pocketmq.BrokerGroup{"lone": pair(0, pocketmq.BrokerConfig{}), "failover": trio()} {
+	for name, groups := range map[string][]pocketmq.BrokerGroup{"lone": rig.Pair(0, pocketmq.BrokerConfig{}), "failover": rig.Trio()} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				groups[0].Config.CommitLogFileSize, groups[0].Config.Retention = 8<<10, 10*time.Second
-				c := durable(t, groups)
+				c := rig.RunDurable(t, groups)
 				mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("timer"), Delay: time.Hour})
 				for range 8 { // makes the timer worth moving
 					mqtest.Publish(t, c, &pocketmq.Message{Topic: "filler", Body: make([]byte, 3000)})
@@ -72,7 +73,7 @@ func TestAFastForwardSurvivesRestartsFailoverAndRetention(t *testing.T) {
 					func(id int64) error { return c.Broker("broker-a", id).Close() },
 				} {
 					time.Sleep(time.Minute)
-					id := masterOf(c)
+					id := rig.MasterOf(c)
 					require.NoError(t, stop(id))
 					if c.Master("broker-a") == nil {
 						assert.ErrorIs(t, c.FastForward(t.Context(), time.Hour), pocketmq.ErrNotMaster)
@@ -80,9 +81,9 @@ func TestAFastForwardSurvivesRestartsFailoverAndRetention(t *testing.T) {
 					time.Sleep(10 * time.Second)
 					require.NoError(t, c.Restart(t.Context(), "broker-a", id))
 				}
-				sleepUntil(due.Add(-time.Second))
+				rig.SleepUntil(due.Add(-time.Second))
 				assert.Empty(t, mqtest.Messages(t, c, "T"))
-				sleepUntil(due.Add(time.Second))
+				rig.SleepUntil(due.Add(time.Second))
 				assert.ElementsMatch(t, []string{"timer", "level"}, messageBodies(mqtest.Messages(t, c, "T")))
 			})
 		})
@@ -93,16 +94,16 @@ func TestFastForwardRunsEveryRetryIntoTheDeadLetterQueue(t *testing.T) {
 	t.Parallel()
 	for _, pop := range []bool{false, true} {
 		t.Run(fmt.Sprint("pop=", pop), func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
 				var calls atomic.Int64
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: pop, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Pop: pop, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					time.Sleep(time.Duration(len(msgs[0].Body)) * time.Millisecond)
 					calls.Add(1)
 					return fmt.Errorf("attempt %d", msgs[0].ReconsumeTimes+1)
 				}})
 				assert.Nil(t, mqtest.DeadLetters(t, c, "G"))
-				mqtest.Publish(t, c, text("T", "fast"), text("T", "%50s", "slow"))
+				mqtest.Publish(t, c, rig.Text("T", "fast"), rig.Text("T", "%50s", "slow"))
 				mqtest.FastForward(t, c, 41*time.Second)
 				time.Sleep(100 * time.Millisecond)
 				require.EqualValues(t, 2*3, calls.Load(), "after 10 s and 30 s")
@@ -134,13 +135,13 @@ func TestDeadLettersCarryTheHandlersLastError(t *testing.T) {
 		"separators and cut": {err: fmt.Errorf("a\x01b\x02\xff%2000s", ""), want: fmt.Sprintf("a?b??%1019s", "")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
-				consumer(t, c, pocketmq.ConsumerConfig{
-					Group: "G", Subscriptions: all("T"), Orderly: tc.orderly, MaxReconsume: 1,
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{
+					Group: "G", Subscriptions: rig.All("T"), Orderly: tc.orderly, MaxReconsume: 1,
 					Handler: func(context.Context, []*pocketmq.MessageExt) error { return tc.err },
 				})
-				mqtest.Publish(t, c, text("T", "m"))
+				mqtest.Publish(t, c, rig.Text("T", "m"))
 				mqtest.WaitConsumed(t, c, "G")
 				dead := mqtest.DeadLetters(t, c, "G")
 				require.Len(t, dead, 1)
@@ -152,17 +153,17 @@ func TestDeadLettersCarryTheHandlersLastError(t *testing.T) {
 }
 
 func TestFastForwardChecksTransactions(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
 		var checks atomic.Int64
-		p := producer(t, c, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			if checks.Add(1) < 3 {
 				return pocketmq.TransactionUnknown, nil
 			}
 			return pocketmq.TransactionCommit, nil
 		}})
 		time.Sleep(20 * time.Second)
-		_, err := p.SendInTransaction(t.Context(), text("T", "m"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
+		_, err := p.SendInTransaction(t.Context(), rig.Text("T", "m"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
 		require.NoError(t, err)
 		began := time.Now()
 		mqtest.FastForward(t, c, 59*time.Second)
@@ -177,20 +178,20 @@ func TestFastForwardChecksTransactions(t *testing.T) {
 }
 
 func TestFastForwardEndsInvisibleTimesAndNothingElse(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Groups: trio(), Topics: map[string]int{"T": 1}, OnEvent: events.add})
-		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{InvisibleDuration: 24 * time.Hour})
-		mqtest.Publish(t, c, text("T", "m"))
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Trio(), Topics: map[string]int{"T": 1}, OnEvent: events.Add})
+		co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{InvisibleDuration: 24 * time.Hour})
+		mqtest.Publish(t, c, rig.Text("T", "m"))
 		first := receiveFor(t, co, time.Second)
-		before := len(events.all())
+		before := len(events.All())
 		mqtest.FastForward(t, c, 23*time.Hour)
 		assert.Empty(t, receiveFor(t, co, time.Second))
 		mqtest.FastForward(t, c, 1000*time.Hour)
 		assert.ErrorIs(t, co.Ack(t.Context(), first...), pocketmq.ErrInvalidReceipt)
 		assert.Len(t, receiveFor(t, co, time.Second), 1)
 		time.Sleep(time.Minute)
-		assert.Empty(t, events.all()[before:], "no election, expiry or deletion")
+		assert.Empty(t, events.All()[before:], "no election, expiry or deletion")
 	})
 }
 
@@ -200,23 +201,23 @@ func TestWaitConsumedDoesNotWaitForPeriodicCommits(t *testing.T) {
 		"clustering": {}, "orderly": {Orderly: true}, "broadcasting": {Model: pocketmq.Broadcasting}, "pop": {Pop: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 2}, Transport: over})
-				var got inbox
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 2}, Transport: over})
+				var got rig.Inbox
 				cfg := cfg
 				cfg.Group, cfg.Subscriptions = "G", map[string]pocketmq.Filter{"T": pocketmq.Tags("a")}
 				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					time.Sleep(100 * time.Millisecond)
-					got.put("", msgs)
+					got.Put("", msgs)
 					return nil
 				}
-				consumer(t, c, cfg)
+				rig.Consumer(t, c, cfg)
 				began := time.Now()
 				for _, tag := range []string{"a", "b", "a", "b"} {
 					mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Tag: tag, Body: []byte(tag)})
 				}
 				mqtest.WaitConsumed(t, c, "G")
-				assert.Equal(t, []string{"a", "a"}, got.bodies())
+				assert.Equal(t, []string{"a", "a"}, got.Bodies())
 				assert.Less(t, time.Since(began), time.Second)
 			})
 		})
@@ -224,15 +225,15 @@ func TestWaitConsumedDoesNotWaitForPeriodicCommits(t *testing.T) {
 }
 
 func TestWaitConsumedExplainsATimeout(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", InstanceName: "x", Subscriptions: all("T"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", InstanceName: "x", Subscriptions: rig.All("T"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 			if string(msgs[0].Body) == "hangs" {
 				<-ctx.Done()
 			}
 			return errors.New("failure")
 		}})
-		mqtest.Publish(t, c, text("T", "fails"), text("T", "hangs"))
+		mqtest.Publish(t, c, rig.Text("T", "fails"), rig.Text("T", "hangs"))
 		wait := func(group string) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 			defer cancel()
@@ -250,13 +251,13 @@ func TestWaitConsumedExplainsATimeout(t *testing.T) {
 }
 
 func TestFastForwardWaitsForTheConsumerOfATopicThatWasJustCreated(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			return errors.New("failure")
 		}})
 		began := time.Now()
-		mqtest.Publish(t, c, text("T", "m"))
+		mqtest.Publish(t, c, rig.Text("T", "m"))
 		mqtest.FastForward(t, c, 5*time.Hour)
 		mqtest.WaitConsumed(t, c, "G")
 		assert.Len(t, mqtest.DeadLetters(t, c, "G"), 1)
@@ -265,29 +266,29 @@ func TestFastForwardWaitsForTheConsumerOfATopicThatWasJustCreated(t *testing.T) 
 }
 
 func TestFastForwardWaitsForSlowHandlersAndReconnectingConsumers(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
-		var got inbox
-		consumer(t, c, popConfig(func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
+		var got rig.Inbox
+		rig.Consumer(t, c, popConfig(func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 			time.Sleep(1200 * time.Millisecond)
-			got.put("", msgs)
+			got.Put("", msgs)
 			return nil
 		}))
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			return errors.New("failure")
 		}})
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		mqtest.Publish(t, c, text("T", "m"))
+		mqtest.Publish(t, c, rig.Text("T", "m"))
 		mqtest.FastForward(t, c, 5*time.Hour)
 		time.Sleep(10 * time.Second)
-		assert.Equal(t, []string{"m"}, got.bodies())
+		assert.Equal(t, []string{"m"}, got.Bodies())
 		assert.Len(t, mqtest.DeadLetters(t, c, "failing"), 1)
 
 		c.Links().Cut("broker-a", "*")
 		time.Sleep(time.Second)
 		c.Links().HealAll()
-		mqtest.Publish(t, c, text("T", "after a cut"))
+		mqtest.Publish(t, c, rig.Text("T", "after a cut"))
 		assert.Len(t, mqtest.Messages(t, c, "T"), 2)
 	})
 }

@@ -12,20 +12,21 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/disk/vfs"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestASlowDiskMakesSendsSlow(t *testing.T) {
 	t.Parallel()
 	for flush, want := range map[pocketmq.FlushMode]time.Duration{pocketmq.SyncFlush: 2 * time.Second, pocketmq.AsyncFlush: time.Second} {
 		t.Run(map[bool]string{true: "sync", false: "async"}[flush == pocketmq.SyncFlush], func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{
 					{Name: "broker-a", Config: pocketmq.BrokerConfig{Flush: flush}},
 				}})
-				p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second})
 				send := func() time.Duration {
 					begin := time.Now()
-					_, err := p.Send(t.Context(), text("T", "x"))
+					_, err := p.Send(t.Context(), rig.Text("T", "x"))
 					require.NoError(t, err)
 					return time.Since(begin)
 				}
@@ -53,55 +54,55 @@ func TestABrokerOnAFullDiskServesReadsAndRecovers(t *testing.T) {
 		"kept":      func(t *testing.T) string { return t.TempDir() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var log eventLog
-				c := run(t, pocketmq.ClusterConfig{Dir: dir(t), Topics: map[string]int{"T": 1}, OnEvent: log.add})
-				p := producer(t, c, oneTry)
-				q := queue("T", "broker-a", 0)
-				_, err := p.Send(t.Context(), text("T", "a"))
+			rig.Bubble(t, func(t *testing.T) {
+				var log rig.EventLog
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir(t), Topics: map[string]int{"T": 1}, OnEvent: log.Add})
+				p := rig.Producer(t, c, rig.OneTry)
+				q := rig.Queue("T", "broker-a", 0)
+				_, err := p.Send(t.Context(), rig.Text("T", "a"))
 				require.NoError(t, err)
 				require.NoError(t, c.FullDisk("broker-a", 0, true))
-				_, err = p.Send(t.Context(), text("T", "refused"))
+				_, err = p.Send(t.Context(), rig.Text("T", "refused"))
 				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 				st := c.Broker("broker-a", 0).Status()
 				assert.False(t, st.Writable)
 				assert.ErrorIs(t, st.Err, pocketmq.ErrDiskFull)
-				assert.Equal(t, []string{"a"}, bodiesOf(queueContent(t, c, q)))
+				assert.Equal(t, []string{"a"}, rig.BodiesOf(rig.QueueContent(t, c, q)))
 				err = c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U"})
 				require.ErrorContains(t, err, vfs.ErrNoSpace.Error())
 				time.Sleep(time.Minute)
-				_, err = p.Send(t.Context(), text("T", "refused"))
+				_, err = p.Send(t.Context(), rig.Text("T", "refused"))
 				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 
 				require.NoError(t, c.FullDisk("broker-a", 0, false))
 				time.Sleep(30 * time.Second)
 				synctest.Wait()
-				_, err = p.Send(t.Context(), text("T", "b"))
+				_, err = p.Send(t.Context(), rig.Text("T", "b"))
 				require.NoError(t, err)
 				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U"}))
-				assert.Equal(t, []string{"a", "b"}, bodiesOf(queueContent(t, c, q)))
-				require.NotEmpty(t, eventsOf[pocketmq.StoreFenced](&log))
-				assert.ErrorIs(t, eventsOf[pocketmq.StoreFenced](&log)[0].Err, pocketmq.ErrDiskFull)
-				assert.NotEmpty(t, eventsOf[pocketmq.StoreRepaired](&log))
+				assert.Equal(t, []string{"a", "b"}, rig.BodiesOf(rig.QueueContent(t, c, q)))
+				require.NotEmpty(t, rig.EventsOf[pocketmq.StoreFenced](&log))
+				assert.ErrorIs(t, rig.EventsOf[pocketmq.StoreFenced](&log)[0].Err, pocketmq.ErrDiskFull)
+				assert.NotEmpty(t, rig.EventsOf[pocketmq.StoreRepaired](&log))
 			})
 		})
 	}
 }
 
 func TestAFullDiskIsSeenBeforeAnythingFails(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, oneTry)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, rig.OneTry)
 		require.NoError(t, c.FullDisk("broker-a", 0, true))
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		_, err := p.Send(t.Context(), text("T", "refused"))
+		_, err := p.Send(t.Context(), rig.Text("T", "refused"))
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 		assert.NotErrorIs(t, err, pocketmq.ErrFenced)
 
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0), "it opens, and serves reads")
-		_, err = p.Send(t.Context(), text("T", "refused"))
+		_, err = p.Send(t.Context(), rig.Text("T", "refused"))
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 		require.NoError(t, c.Close(), "which ends the fault first")
 	})
@@ -119,15 +120,15 @@ func TestSlowDiskDelaysOnlyWritersOfStateFiles(t *testing.T) {
 		"kept":      {func(t *testing.T) string { return t.TempDir() }, 3 * slow},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Dir: x.dir(t), Topics: map[string]int{"T": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second})
-				_, err := p.Send(t.Context(), text("T", "a"))
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: x.dir(t), Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second})
+				_, err := p.Send(t.Context(), rig.Text("T", "a"))
 				require.NoError(t, err)
-				in := &inbox{}
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
+				in := &rig.Inbox{}
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("c")})
 				time.Sleep(10 * time.Second)
-				require.Equal(t, []string{"a"}, in.bodies())
+				require.Equal(t, []string{"a"}, in.Bodies())
 				require.NoError(t, c.SlowDisk("broker-a", 0, slow))
 				begin := time.Now()
 				took := func(do func() error) chan time.Duration {
@@ -147,15 +148,15 @@ func TestSlowDiskDelaysOnlyWritersOfStateFiles(t *testing.T) {
 					return c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "h"})
 				})
 				time.Sleep(time.Second / 10)
-				assert.Equal(t, slow, <-took(func() error { _, err := p.Send(t.Context(), text("T", "b")); return err }), "its own write")
-				assert.Equal(t, []string{"a", "b"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))), "read at once")
+				assert.Equal(t, slow, <-took(func() error { _, err := p.Send(t.Context(), rig.Text("T", "b")); return err }), "its own write")
+				assert.Equal(t, []string{"a", "b"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))), "read at once")
 				assert.LessOrEqual(t, time.Since(begin), slow+200*time.Millisecond)
 				first, second := <-one, <-two
 				assert.ElementsMatch(t, []time.Duration{x.want, 2 * x.want}, []time.Duration{first, second}, "one file, one save after the other")
 				assert.Equal(t, x.want, <-group, "another file")
 
 				// Commits and first uses of groups are in memory, whatever the disk does.
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "i", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "i", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("c")})
 				time.Sleep(30 * time.Second)
 				for _, group := range []string{"g", "i"} {
 					st, ok := c.Broker("broker-a", 0).Group(group)
@@ -187,21 +188,21 @@ func TestOffsetsThatAreCommittedOnAFullDiskAreStoredLater(t *testing.T) {
 		"close":     func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.Broker("broker-a", 0).Close()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
-				p := producer(t, c, pocketmq.ProducerConfig{})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				for i := range 3 {
-					_, err := p.Send(t.Context(), text("T", "%d", i))
+					_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 					require.NoError(t, err)
 				}
-				m := text("T", "delayed")
+				m := rig.Text("T", "delayed")
 				m.DelayLevel = 3 // 10 s
 				_, err := p.Send(t.Context(), m)
 				require.NoError(t, err)
 				time.Sleep(9 * time.Second)
-				in, full := &inbox{}, make(chan struct{})
-				take := in.handler("c")
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+				in, full := &rig.Inbox{}, make(chan struct{})
+				take := in.Handler("c")
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 					<-full
 					return take(ctx, msgs)
 				}})
@@ -226,14 +227,14 @@ func TestOffsetsThatAreCommittedOnAFullDiskAreStoredLater(t *testing.T) {
 
 				require.NoError(t, c.FullDisk("broker-a", 0, false))
 				time.Sleep(time.Minute)
-				assert.Equal(t, []string{"0", "1", "2", "delayed"}, in.bodies())
+				assert.Equal(t, []string{"0", "1", "2", "delayed"}, in.Bodies())
 				end(t, c)
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 				at, known := committed()
 				assert.True(t, known)
 				assert.Equal(t, int64(4), at)
 				time.Sleep(2 * time.Minute)
-				assert.Equal(t, []string{"0", "1", "2", "delayed"}, in.bodies(), "each once")
+				assert.Equal(t, []string{"0", "1", "2", "delayed"}, in.Bodies(), "each once")
 			})
 		})
 	}
@@ -241,30 +242,30 @@ func TestOffsetsThatAreCommittedOnAFullDiskAreStoredLater(t *testing.T) {
 
 // What was written has its space: a full disk syncs it, and a loss of power leaves it.
 func TestAFullDiskSyncsWhatIsWritten(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, oneTry)
-		_, err := p.Send(t.Context(), text("T", "written"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, rig.OneTry)
+		_, err := p.Send(t.Context(), rig.Text("T", "written"))
 		require.NoError(t, err)
 		require.NoError(t, c.FullDisk("broker-a", 0, true))
 		time.Sleep(5 * time.Second)
 		assert.Equal(t, int64(1), c.Broker("broker-a", 0).Status().SyncedPosition)
 		require.NoError(t, c.PowerOff("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		assert.Equal(t, []string{"written"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
+		assert.Equal(t, []string{"written"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
 	})
 }
 
 func TestAdminChangesOnAFullDiskNameTheFix(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
 		ctx, admin := t.Context(), c.Admin()
 		require.NoError(t, admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
 		require.NoError(t, c.FullDisk("broker-a", 0, true))
 		for name, err := range map[string]error{
 			"topic":  admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "U"}),
 			"group":  admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "h"}),
-			"offset": admin.SetOffset(ctx, "g", queue("T", "broker-a", 0), 0),
+			"offset": admin.SetOffset(ctx, "g", rig.Queue("T", "broker-a", 0), 0),
 		} {
 			assert.ErrorIs(t, err, pocketmq.ErrDiskFull, name)
 			assert.ErrorContains(t, err, "free disk space", name)

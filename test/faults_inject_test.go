@@ -13,12 +13,8 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
-
-func dialTo(addr string) protocol.Dial { return protocol.Dial{Node: "probe", Addr: addr} }
-
-// oneTry makes one attempt of at most a second.
-var oneTry = pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, SendTimeout: time.Second}
 
 func TestFaultActions(t *testing.T) {
 	t.Parallel()
@@ -38,13 +34,13 @@ func TestFaultActions(t *testing.T) {
 		"delay beyond the deadline": {pocketmq.Fault{Delay: 3 * time.Second}, pocketmq.ErrUnknownOutcome, time.Second, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				p := producer(t, c, oneTry)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, rig.OneTry)
 				tc.fault.Code = protocol.CodeSendMessage
 				h := c.Inject(tc.fault)
 				begin := time.Now()
-				res, err := p.Send(t.Context(), text("T", "x"))
+				res, err := p.Send(t.Context(), rig.Text("T", "x"))
 				assert.Equal(t, tc.took, time.Since(begin))
 				var answered *pocketmq.Error
 				if tc.err == nil {
@@ -62,8 +58,8 @@ func TestFaultActions(t *testing.T) {
 				assert.Equal(t, 1, h.Hits())
 				h.Remove()
 				time.Sleep(time.Minute)
-				assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), tc.stored)
-				_, err = p.Send(t.Context(), text("T", "x"))
+				assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), tc.stored)
+				_, err = p.Send(t.Context(), rig.Text("T", "x"))
 				assert.NoError(t, err, "removed")
 				assert.Equal(t, 1, h.Hits())
 			})
@@ -72,10 +68,10 @@ func TestFaultActions(t *testing.T) {
 }
 
 func TestFaultSelectors(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1, "U": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{Group: "pg"})
-		other := producer(t, c, pocketmq.ProducerConfig{Group: "other"})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1, "U": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "pg"})
+		other := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "other"})
 		send := protocol.CodeSendMessage
 		faults := map[string]*pocketmq.FaultHandle{}
 		// A fault without an action counts what it matches; where several match,
@@ -88,12 +84,12 @@ func TestFaultSelectors(t *testing.T) {
 			for range 2 {
 				for _, topic := range []string{"T", "U"} {
 					for _, broker := range []string{"broker-a", "broker-b"} {
-						_, err := p.SendTo(t.Context(), queue(topic, broker, 0), text(topic, "x"))
+						_, err := p.SendTo(t.Context(), rig.Queue(topic, broker, 0), rig.Text(topic, "x"))
 						require.NoError(t, err)
 					}
 				}
 			}
-			_, err := other.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
+			_, err := other.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 			require.NoError(t, err)
 			assert.Equal(t, want, h.Hits(), what)
 		}
@@ -112,8 +108,8 @@ func TestFaultSelectors(t *testing.T) {
 }
 
 func TestFaultsReachNameServers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		h := c.Inject(pocketmq.Fault{Node: "ns-0", Code: protocol.CodeGetRoute, Topic: "T", Err: &pocketmq.Error{Code: protocol.SystemBusy, Remark: "later"}})
 		_, err := c.Admin().Route(t.Context(), "T")
 		assert.ErrorIs(t, err, pocketmq.ErrBrokerBusy)
@@ -130,15 +126,15 @@ func TestFaultsReachNameServers(t *testing.T) {
 }
 
 func TestTheFirstFaultThatMatchesActs(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, oneTry)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, rig.OneTry)
 		busy := &pocketmq.Error{Code: protocol.SystemBusy, Remark: "first"}
 		full := &pocketmq.Error{Code: protocol.ServiceNotAvailable, Remark: "[DISK_FULL] second"}
 		first := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Times: 2, Err: busy})
 		second := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: full})
 		for i, want := range []error{pocketmq.ErrBrokerBusy, pocketmq.ErrBrokerBusy, pocketmq.ErrDiskFull, pocketmq.ErrDiskFull} {
-			_, err := p.Send(t.Context(), text("T", "x"))
+			_, err := p.Send(t.Context(), rig.Text("T", "x"))
 			assert.ErrorIs(t, err, want, "send %d", i)
 		}
 		assert.Equal(t, 2, first.Hits(), "used up after Times")
@@ -146,21 +142,21 @@ func TestTheFirstFaultThatMatchesActs(t *testing.T) {
 		first.Remove()
 		second.Remove()
 		second.Remove() // again
-		_, err := p.Send(t.Context(), text("T", "x"))
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err)
 	})
 }
 
 func TestFaultWait(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		h := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage})
 		require.NoError(t, h.Wait(t.Context(), 0))
 		go func() {
 			for range 3 {
 				time.Sleep(time.Second)
-				_, err := p.Send(context.Background(), text("T", "x"))
+				_, err := p.Send(context.Background(), rig.Text("T", "x"))
 				assert.NoError(t, err)
 			}
 		}()
@@ -182,23 +178,23 @@ func TestFaultWait(t *testing.T) {
 }
 
 func TestACutLinkAsTheCallerSeesIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		n, b := links(t, c), c.Broker("broker-a", 0)
-		conn := dial(t, c, "broker-a")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		n, b := rig.Links(t, c), c.Broker("broker-a", 0)
+		conn := rig.Dial(t, c, "broker-a")
 		held := make(chan error, 1)
 		begin := time.Now()
 		go func() {
-			_, err := pull(context.Background(), conn, 0, "*")
+			_, err := rig.LongPoll(context.Background(), conn, 0, "*")
 			held <- err
 		}()
-		sleepUntil(begin.Add(2 * time.Second))
+		rig.SleepUntil(begin.Add(2 * time.Second))
 		n.Cut("probe", b.Addr()) // by address
 		err := <-held
 		assert.Equal(t, 2*time.Second, time.Since(begin))
 		assert.ErrorIs(t, err, pocketmq.ErrUnknownOutcome, "a call in flight")
 		assert.NotErrorIs(t, err, pocketmq.ErrUnreachable)
-		_, err = c.Transport().DialBroker(t.Context(), dialTo(b.Addr()))
+		_, err = c.Transport().DialBroker(t.Context(), rig.DialTo(b.Addr()))
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable, "a dial")
 		assert.NotErrorIs(t, err, pocketmq.ErrUnknownOutcome)
 		var answered *pocketmq.Error
@@ -207,20 +203,20 @@ func TestACutLinkAsTheCallerSeesIt(t *testing.T) {
 		synctest.Wait() // over frames the server cancels on its own goroutines
 		assert.Zero(t, b.Status().HeldPulls, "a closed session cancels what it held")
 
-		p := producer(t, c, oneTry)
-		_, err = p.Send(t.Context(), text("T", "x"))
+		p := rig.Producer(t, c, rig.OneTry)
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err, "other links are intact")
 		n.Cut(p.ClientID(), "broker-a/0")
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		n.Heal("broker-a/0", p.ClientID()) // either way round
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err, "healed, redialled")
 		n.Cut("*", "broker-a/0")
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		n.HealAll()
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err)
 	})
 }
@@ -240,16 +236,16 @@ func TestLinkFaultsAsProducersSeeThem(t *testing.T) {
 		"responses are lost": {func(n *pocketmq.MemoryNetwork, c string) { n.CutOneWay("broker-a/0", c) }, pocketmq.ErrUnknownOutcome, time.Second, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "warm": 1}})
-				p := producer(t, c, oneTry)
-				_, err := p.Send(t.Context(), text("warm", "x")) // the session is there
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "warm": 1}})
+				p := rig.Producer(t, c, rig.OneTry)
+				_, err := p.Send(t.Context(), rig.Text("warm", "x")) // the session is there
 				require.NoError(t, err)
 				_, err = p.Queues(t.Context(), "T") // the route too
 				require.NoError(t, err)
-				tc.fault(links(t, c), p.ClientID())
+				tc.fault(rig.Links(t, c), p.ClientID())
 				begin := time.Now()
-				_, err = p.Send(t.Context(), text("T", "x"))
+				_, err = p.Send(t.Context(), rig.Text("T", "x"))
 				assert.Equal(t, tc.took, time.Since(begin))
 				if tc.err == nil {
 					assert.NoError(t, err)
@@ -257,9 +253,9 @@ func TestLinkFaultsAsProducersSeeThem(t *testing.T) {
 					assert.ErrorIs(t, err, tc.err)
 				}
 				time.Sleep(65 * time.Second) // past the next heartbeat and its attempt to dial
-				links(t, c).HealAll()
-				assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), tc.stored)
-				_, err = p.Send(t.Context(), text("T", "x"))
+				rig.Links(t, c).HealAll()
+				assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), tc.stored)
+				_, err = p.Send(t.Context(), rig.Text("T", "x"))
 				assert.NoError(t, err, "healed")
 			})
 		})
@@ -276,27 +272,27 @@ func TestConsumersSurviveLinkFaults(t *testing.T) {
 		"slow":               func(n *pocketmq.MemoryNetwork, c string) { n.Delay(c, "broker-a/0", time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
-				var in inbox
-				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
-				p := producer(t, c, pocketmq.ProducerConfig{})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
+				var in rig.Inbox
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				sent := 0
 				send := func(n int) {
 					for range n {
-						_, err := p.Send(t.Context(), text("T", "%d", sent))
+						_, err := p.Send(t.Context(), rig.Text("T", "%d", sent))
 						require.NoError(t, err)
 						sent++
 					}
 				}
 				send(20)
 				time.Sleep(10 * time.Second)
-				fault(links(t, c), co.ClientID())
+				fault(rig.Links(t, c), co.ClientID())
 				send(20)
 				synctest.Wait()
 				from := make(map[string]int)
-				for _, a := range in.arrivals()[20:] {
-					from[a.msg.Queue.BrokerName]++
+				for _, a := range in.Arrivals()[20:] {
+					from[a.Msg.Queue.BrokerName]++
 				}
 				assert.Equal(t, 10, from["broker-b"], "the other link does not suffer")
 				if name != "requests are lost" { // long polls at the broker still return
@@ -304,10 +300,10 @@ func TestConsumersSurviveLinkFaults(t *testing.T) {
 				}
 				time.Sleep(5 * time.Minute) // it is unresponsive for so long that it leaves the group
 				send(20)
-				links(t, c).HealAll()
+				rig.Links(t, c).HealAll()
 				time.Sleep(2 * time.Minute)
 				synctest.Wait()
-				got := in.bodies()
+				got := in.Bodies()
 				seen := make(map[string]bool)
 				for _, b := range got {
 					seen[b] = true
@@ -327,12 +323,12 @@ func TestConsumersSurviveLinkFaults(t *testing.T) {
 }
 
 func TestNameServersAreRedundant(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 3, Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 3, Topics: map[string]int{"T": 1}})
 		// Each is queried: kill two of three, whichever they are, and lookups of new topics still
 		// work for clients old and new.
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "x"))
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		for i := range 3 {
 			for j := range 3 {
@@ -342,10 +338,10 @@ func TestNameServersAreRedundant(t *testing.T) {
 			}
 			name := string(rune('a' + i))
 			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: name, ReadQueues: 1}), "with ns-%d alone", i)
-			_, err := p.Send(t.Context(), text(name, "x"))
+			_, err := p.Send(t.Context(), rig.Text(name, "x"))
 			assert.NoError(t, err, "with ns-%d alone", i)
-			fresh := producer(t, c, pocketmq.ProducerConfig{})
-			_, err = fresh.Send(t.Context(), text(name, "x"))
+			fresh := rig.Producer(t, c, pocketmq.ProducerConfig{})
+			_, err = fresh.Send(t.Context(), rig.Text(name, "x"))
 			assert.NoError(t, err, "a new client with ns-%d alone", i)
 			require.NoError(t, fresh.Close())
 			for j := range 3 {
@@ -365,13 +361,13 @@ func TestNameServersAreRedundant(t *testing.T) {
 }
 
 func TestANameServerWithoutRoutesYetDoesNotHideThem(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 1}})
 		_, err := dialNameServer(t, c, 0).DeleteTopic(t.Context(), &protocol.DeleteTopicRouteRequest{Topic: "T"})
 		require.NoError(t, err)
 		for range 20 { // each picks a name server at random
-			p := producer(t, c, pocketmq.ProducerConfig{})
-			_, err := p.Send(t.Context(), text("T", "x"))
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+			_, err := p.Send(t.Context(), rig.Text("T", "x"))
 			assert.NoError(t, err, "17 only when every one said so")
 			require.NoError(t, p.Close())
 		}
@@ -379,25 +375,25 @@ func TestANameServerWithoutRoutesYetDoesNotHideThem(t *testing.T) {
 }
 
 func TestKnownRoutesOutliveAllNameServers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 2}})
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "before"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 2}})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "before"))
 		require.NoError(t, err)
 		require.NoError(t, c.KillNameServer(0))
 		require.NoError(t, c.KillNameServer(1))
 		time.Sleep(10 * time.Minute)
-		_, err = p.Send(t.Context(), text("T", "without"))
+		_, err = p.Send(t.Context(), rig.Text("T", "without"))
 		require.NoError(t, err)
-		_, err = p.Send(t.Context(), text("unknown", "x"))
+		_, err = p.Send(t.Context(), rig.Text("unknown", "x"))
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		assert.NotErrorIs(t, err, pocketmq.ErrNoRoute, "no name server reported the topic as missing")
 		_, err = c.StartProducer(t.Context(), pocketmq.ProducerConfig{})
 		assert.NoError(t, err, "a producer needs no route to start")
 		synctest.Wait()
-		assert.Equal(t, []string{"before", "without"}, in.bodies())
+		assert.Equal(t, []string{"before", "without"}, in.Bodies())
 		require.NoError(t, c.RestartNameServer(t.Context(), 0))
 		time.Sleep(31 * time.Second)
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U"}))
@@ -406,11 +402,11 @@ func TestKnownRoutesOutliveAllNameServers(t *testing.T) {
 }
 
 func TestAddNameServer(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
 		begin := time.Now()
 		require.NoError(t, c.AddNameServer(t.Context()))
 		assert.Equal(t, begin, time.Now())
@@ -421,14 +417,14 @@ func TestAddNameServer(t *testing.T) {
 
 		require.NoError(t, c.KillNameServer(0))
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 1}), "the admin knows it")
-		_, err := p.Send(t.Context(), text("U", "x"))
+		_, err := p.Send(t.Context(), rig.Text("U", "x"))
 		assert.NoError(t, err, "so do clients that ran before")
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-c"}), "and new brokers")
 		require.Error(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-c"}))
 		time.Sleep(time.Minute)
 		assert.Len(t, co.Assignment(), 3)
 
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0), "restarted brokers know it too")
 		assert.Len(t, c.NameServer(1).Status().Brokers, 3)

@@ -12,19 +12,20 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestPausedBrokerIsUnresponsiveAndResumes(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		hasty := producer(t, c, oneTry)
-		patient := producer(t, c, pocketmq.ProducerConfig{Group: "patient", Retries: pocketmq.NoRetries, SendTimeout: time.Hour})
-		in := &inbox{}
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		hasty := rig.Producer(t, c, rig.OneTry)
+		patient := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "patient", Retries: pocketmq.NoRetries, SendTimeout: time.Hour})
+		in := &rig.Inbox{}
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
 		b := c.Broker("broker-a", 0)
-		_, err := hasty.Send(t.Context(), text("T", "before"))
+		_, err := hasty.Send(t.Context(), rig.Text("T", "before"))
 		require.NoError(t, err)
-		require.NoError(t, patientSend(patient, "too"))
+		require.NoError(t, rig.PatientSend(patient, "too"))
 		time.Sleep(65 * time.Second)
 
 		require.NoError(t, c.Pause("broker-a", 0))
@@ -33,11 +34,11 @@ func TestPausedBrokerIsUnresponsiveAndResumes(t *testing.T) {
 		assert.False(t, st.Writable)
 		assert.Equal(t, "paused until Cluster.Resume", st.Reason)
 		begin := time.Now()
-		_, err = hasty.Send(t.Context(), text("T", "no caller waits"))
+		_, err = hasty.Send(t.Context(), rig.Text("T", "no caller waits"))
 		require.ErrorIs(t, err, pocketmq.ErrUnknownOutcome)
 		assert.Equal(t, time.Second, time.Since(begin))
 		sent := make(chan error, 1)
-		go func() { sent <- patientSend(patient, "a caller waits") }()
+		go func() { sent <- rig.PatientSend(patient, "a caller waits") }()
 		time.Sleep(20 * time.Second) // the clients time out at the next heartbeat
 		assert.Empty(t, sent)
 		assert.Equal(t, int64(2), b.Status().WrittenPosition)
@@ -47,64 +48,59 @@ func TestPausedBrokerIsUnresponsiveAndResumes(t *testing.T) {
 		require.NoError(t, c.Resume("broker-a", 0), "it is already resumed")
 		time.Sleep(2 * time.Minute)
 		assert.True(t, b.Status().Writable)
-		assert.Equal(t, []string{"before", "too", "a caller waits"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
-		assert.ElementsMatch(t, []string{"before", "too", "a caller waits"}, in.bodies())
+		assert.Equal(t, []string{"before", "too", "a caller waits"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
+		assert.ElementsMatch(t, []string{"before", "too", "a caller waits"}, in.Bodies())
 	})
 }
 
-func patientSend(p *pocketmq.Producer, body string) error {
-	_, err := p.Send(context.Background(), text("T", "%s", body))
-	return err
-}
-
 func TestRequestWhoseResponseAPauseDelaysTakesEffect(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		p := producer(t, c, oneTry)
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, rig.OneTry)
 		h := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: time.Second / 2})
 		sent := make(chan error, 1)
-		go func() { sent <- patientSend(p, "x") }()
+		go func() { sent <- rig.PatientSend(p, "x") }()
 		require.NoError(t, h.Wait(t.Context(), 1))
 		require.NoError(t, c.Pause("broker-a", 0)) // it is being served
 		require.ErrorIs(t, <-sent, pocketmq.ErrUnknownOutcome)
 		h.Remove()
 		require.NoError(t, c.Resume("broker-a", 0))
 		synctest.Wait()
-		assert.Equal(t, []string{"x"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
+		assert.Equal(t, []string{"x"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
 	})
 }
 
 func TestOnewayRequestsToAPausedBrokerKeepTheirOrder(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
-		_, err := p.SendTo(t.Context(), q, text("T", "0"))
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
+		_, err := p.SendTo(t.Context(), q, rig.Text("T", "0"))
 		require.NoError(t, err)
 		require.NoError(t, c.Pause("broker-a", 0))
 		begin := time.Now()
 		want := []string{"0"}
 		for i := range 20 {
 			want = append(want, fmt.Sprint(i+1))
-			require.NoError(t, p.SendOneway(t.Context(), text("T", "%d", i+1)))
+			require.NoError(t, p.SendOneway(t.Context(), rig.Text("T", "%d", i+1)))
 		}
 		assert.Zero(t, time.Since(begin), "no caller waits")
 		require.NoError(t, p.Close())
 		time.Sleep(time.Minute)
 		require.NoError(t, c.Resume("broker-a", 0))
 		time.Sleep(time.Second)
-		assert.Equal(t, want, bodiesOf(queueContent(t, c, q)))
+		assert.Equal(t, want, rig.BodiesOf(rig.QueueContent(t, c, q)))
 	})
 }
 
 func TestAPausedBrokerNeitherWritesNorSyncs(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "synced"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "synced"))
 		require.NoError(t, err)
 		time.Sleep(time.Second + 100*time.Millisecond) // between two flushes
-		_, err = p.Send(t.Context(), text("T", "written"))
+		_, err = p.Send(t.Context(), rig.Text("T", "written"))
 		require.NoError(t, err)
 		require.NoError(t, c.Pause("broker-a", 0))
 		before := tree(t, c.Broker("broker-a", 0).Dir())
@@ -116,7 +112,7 @@ func TestAPausedBrokerNeitherWritesNorSyncs(t *testing.T) {
 		require.NoError(t, c.PowerOff("broker-a", 0), "and so a loss of power takes it")
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		assert.True(t, c.Broker("broker-a", 0).Status().Writable, "a restarted broker is not paused")
-		assert.Equal(t, []string{"synced"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
+		assert.Equal(t, []string{"synced"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
 	})
 }
 
@@ -129,20 +125,20 @@ func TestAPausedBrokerEndsAtOnce(t *testing.T) {
 		"Cluster":  func(c *pocketmq.Cluster) error { return c.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Transport: over, Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
-				p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, SendTimeout: time.Hour})
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: (&inbox{}).handler("c")})
-				require.NoError(t, patientSend(p, "a"))
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, SendTimeout: time.Hour})
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: (&rig.Inbox{}).Handler("c")})
+				require.NoError(t, rig.PatientSend(p, "a"))
 				time.Sleep(time.Minute)
 				require.NoError(t, c.SlowDisk("broker-a", 0, time.Second))
 				writing := make(chan error, 1)
-				go func() { writing <- patientSend(p, "being written") }()
+				go func() { writing <- rig.PatientSend(p, "being written") }()
 				time.Sleep(time.Second / 2)
 				require.NoError(t, c.Pause("broker-a", 0))
 				waiting := make(chan error, 1)
-				go func() { waiting <- patientSend(p, "waiting") }()
-				require.NoError(t, p.SendOneway(t.Context(), text("T", "oneway")))
+				go func() { waiting <- rig.PatientSend(p, "waiting") }()
+				require.NoError(t, p.SendOneway(t.Context(), rig.Text("T", "oneway")))
 				time.Sleep(time.Minute)
 				begin := time.Now()
 				require.NoError(t, end(c))
@@ -152,7 +148,7 @@ func TestAPausedBrokerEndsAtOnce(t *testing.T) {
 					require.ErrorIs(t, <-waiting, pocketmq.ErrUnknownOutcome)
 					require.NoError(t, c.SlowDisk("broker-a", 0, 0))
 					require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-					got := bodiesOf(queueContent(t, c, queue("T", "broker-a", 0)))
+					got := rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)))
 					assert.NotContains(t, got, "waiting")
 					assert.NotContains(t, got, "oneway")
 					assert.Contains(t, got, "a")
@@ -163,14 +159,14 @@ func TestAPausedBrokerEndsAtOnce(t *testing.T) {
 }
 
 func TestAPausedBrokerIsForgottenByNameServersAndComesBack(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		require.NoError(t, c.Pause("broker-a", 0))
 		time.Sleep(5 * time.Minute)
 		assert.Len(t, c.NameServer(0).Status().Brokers, 1)
 		for range 4 {
-			res, err := p.Send(t.Context(), text("T", "x"))
+			res, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 			assert.Equal(t, "broker-b", res.Queue.BrokerName)
 		}
@@ -181,19 +177,19 @@ func TestAPausedBrokerIsForgottenByNameServersAndComesBack(t *testing.T) {
 }
 
 func TestMembersOfAPausedBrokerStayMembers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var log eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: log.add})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "stays", Subscriptions: all("T"), Handler: (&inbox{}).handler("c")})
-		leaves := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "leaves", Subscriptions: all("T"), Handler: (&inbox{}).handler("c")})
+	rig.Bubble(t, func(t *testing.T) {
+		var log rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: log.Add})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "stays", Subscriptions: rig.All("T"), Handler: (&rig.Inbox{}).Handler("c")})
+		leaves := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "leaves", Subscriptions: rig.All("T"), Handler: (&rig.Inbox{}).Handler("c")})
 		time.Sleep(65 * time.Second)
 		require.NoError(t, c.Pause("broker-a", 0))
 		_ = leaves.Close() // its last commit has no response
 		time.Sleep(10 * time.Second)
-		assert.Empty(t, eventsOf[pocketmq.MemberLeft](&log), "no consumer has noticed")
+		assert.Empty(t, rig.EventsOf[pocketmq.MemberLeft](&log), "no consumer has noticed")
 		require.NoError(t, c.Resume("broker-a", 0))
 		time.Sleep(time.Minute)
-		left := eventsOf[pocketmq.MemberLeft](&log)
+		left := rig.EventsOf[pocketmq.MemberLeft](&log)
 		require.Len(t, left, 1)
 		assert.Contains(t, left[0].Client, "leaves")
 		st, ok := c.Broker("broker-a", 0).Group("g")
@@ -205,12 +201,12 @@ func TestMembersOfAPausedBrokerStayMembers(t *testing.T) {
 
 func TestPauseOverTCP(t *testing.T) {
 	t.Parallel()
-	c := run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), Topics: map[string]int{"T": 1}})
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, SendTimeout: time.Minute})
-	require.NoError(t, patientSend(p, "a"))
+	c := rig.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), Topics: map[string]int{"T": 1}})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, SendTimeout: time.Minute})
+	require.NoError(t, rig.PatientSend(p, "a"))
 	require.NoError(t, c.Pause("broker-a", 0))
 	sent := make(chan error, 1)
-	go func() { sent <- patientSend(p, "b") }()
+	go func() { sent <- rig.PatientSend(p, "b") }()
 	select {
 	case err := <-sent:
 		t.Fatal("a paused broker responded", err)
@@ -218,12 +214,12 @@ func TestPauseOverTCP(t *testing.T) {
 	}
 	require.NoError(t, c.Resume("broker-a", 0))
 	require.NoError(t, <-sent)
-	assert.Equal(t, []string{"a", "b"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
+	assert.Equal(t, []string{"a", "b"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
 }
 
 func TestFaultsOfMembersThatAreNotThere(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
 		for name, do := range map[string]func(group string, id int64) error{
 			"Pause":    c.Pause,
 			"Resume":   c.Resume,
@@ -256,16 +252,16 @@ func TestFaultsOfMembersThatAreNotThere(t *testing.T) {
 }
 
 func TestPausedNameServerBlocksNothingAndServesNewRoutesAfterwards(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, NameServers: 2, Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 20 * time.Second})
-		require.NoError(t, patientSend(p, "before"))
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, NameServers: 2, Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 20 * time.Second})
+		require.NoError(t, rig.PatientSend(p, "before"))
 		require.NoError(t, c.PauseNameServer(0))
 		require.NoError(t, c.PauseNameServer(0), "it is paused already")
 
 		// Brokers: a registration waits for it once in a back-off, not each time.
 		begin := time.Now()
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		for i := range 10 {
 			_, err := conn.CreateTopic(t.Context(), &protocol.CreateTopicRequest{Config: protocol.TopicConfig{Name: fmt.Sprint("U", i), ReadQueues: 1, WriteQueues: 1, Perm: pocketmq.PermRead | pocketmq.PermWrite}})
 			require.NoError(t, err)
@@ -274,7 +270,7 @@ func TestPausedNameServerBlocksNothingAndServesNewRoutesAfterwards(t *testing.T)
 		// Clients: a lookup that gets no response moves to the next name server.
 		q := pocketmq.MessageQueue{Topic: "U9", BrokerName: "broker-a"}
 		begin = time.Now()
-		_, err := p.SendTo(t.Context(), q, text("U9", "x"))
+		_, err := p.SendTo(t.Context(), q, rig.Text("U9", "x"))
 		require.NoError(t, err)
 		assert.LessOrEqual(t, time.Since(begin), 4*time.Second)
 
@@ -284,7 +280,7 @@ func TestPausedNameServerBlocksNothingAndServesNewRoutesAfterwards(t *testing.T)
 			assert.Contains(t, []string{"broker-a", "broker-b"}, b.Name, "it has noticed nothing")
 		}
 		for i := range 4 {
-			res, err := p.Send(t.Context(), text("T", "%d", i))
+			res, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 			assert.Equal(t, "broker-a", res.Queue.BrokerName)
 		}
@@ -298,18 +294,18 @@ func TestPausedNameServerBlocksNothingAndServesNewRoutesAfterwards(t *testing.T)
 		assert.Equal(t, "broker-a", live[0].Name)
 		time.Sleep(pocketmq.DefaultTimings().BrokerRegister)
 		require.NoError(t, c.KillNameServer(1))
-		fresh := producer(t, c, pocketmq.ProducerConfig{Group: "fresh", SendTimeout: 20 * time.Second})
-		_, err = fresh.SendTo(t.Context(), q, text("U9", "y"))
+		fresh := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "fresh", SendTimeout: 20 * time.Second})
+		_, err = fresh.SendTo(t.Context(), q, rig.Text("U9", "y"))
 		require.NoError(t, err)
 	})
 }
 
 func TestPausedControllerElectsNoMasterAndTheGroupRecovers(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: trio(), Topics: map[string]int{"T": 1}})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: rig.Trio(), Topics: map[string]int{"T": 1}})
 		synctest.Wait()
-		p := producer(t, c, oneTry)
-		patient := producer(t, c, pocketmq.ProducerConfig{Group: "patient", SendTimeout: time.Minute})
+		p := rig.Producer(t, c, rig.OneTry)
+		patient := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "patient", SendTimeout: time.Minute})
 		lease := pocketmq.DefaultTimings().LeaseExpire
 		epoch := func() (at int64) {
 			for b := range c.Brokers() {
@@ -317,25 +313,25 @@ func TestPausedControllerElectsNoMasterAndTheGroupRecovers(t *testing.T) {
 			}
 			return at
 		}
-		require.NoError(t, patientSend(p, "0"))
+		require.NoError(t, rig.PatientSend(p, "0"))
 		time.Sleep(time.Second / 2)
 
 		// Shorter than a lease: no effect.
 		require.NoError(t, c.PauseController("broker-a"))
 		require.NoError(t, c.PauseController("broker-a"), "it is paused already")
 		time.Sleep(lease / 2)
-		require.NoError(t, patientSend(p, "1"))
+		require.NoError(t, rig.PatientSend(p, "1"))
 		require.NoError(t, c.ResumeController("broker-a"))
 		require.NoError(t, c.ResumeController("broker-a"), "it is already resumed")
 		time.Sleep(2 * lease)
 		assert.Equal(t, int64(1), epoch())
-		require.NoError(t, patientSend(p, "2"))
+		require.NoError(t, rig.PatientSend(p, "2"))
 
 		// Longer: the master stops when its lease expires, and none is elected.
 		require.NoError(t, c.PauseController("broker-a"))
 		before := tree(t, c.Broker("broker-a", 0).Dir()+"/../controller")
 		time.Sleep(lease + time.Second)
-		require.ErrorIs(t, patientSend(p, "refused"), pocketmq.ErrNotMaster)
+		require.ErrorIs(t, rig.PatientSend(p, "refused"), pocketmq.ErrNotMaster)
 		assert.False(t, c.Broker("broker-a", 0).Status().Writable)
 		require.NoError(t, c.Kill("broker-a", 0))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -344,18 +340,18 @@ func TestPausedControllerElectsNoMasterAndTheGroupRecovers(t *testing.T) {
 		require.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		time.Sleep(5 * time.Minute)
 		assert.Equal(t, int64(1), epoch())
-		assert.Equal(t, int64(-1), masterOf(c))
+		assert.Equal(t, int64(-1), rig.MasterOf(c))
 		assert.Equal(t, before, tree(t, c.Broker("broker-a", 0).Dir()+"/../controller"), "it stores nothing")
 
 		// Afterwards a replica with the complete log is elected.
 		require.NoError(t, c.ResumeController("broker-a"))
 		begin := time.Now()
-		require.NoError(t, patientSend(patient, "3"))
+		require.NoError(t, rig.PatientSend(patient, "3"))
 		assert.LessOrEqual(t, time.Since(begin), lease+2*pocketmq.DefaultTimings().LeaseRenew, "requests on connections that were closed meanwhile are ignored")
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		time.Sleep(10 * time.Second)
 		for b := range c.Brokers() {
-			assert.Equal(t, []string{"0", "1", "2", "3"}, bodiesAt(t, c, b), "at %d", b.ID())
+			assert.Equal(t, []string{"0", "1", "2", "3"}, rig.BodiesAt(t, c, b), "at %d", b.ID())
 		}
 	})
 }
@@ -381,12 +377,12 @@ func TestNodesThatArePausedEndAtOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Transport: over, NameServers: 2, Groups: trio(), Topics: map[string]int{"T": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{})
-				in := &inbox{}
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
-				require.NoError(t, patientSend(p, "a"))
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, NameServers: 2, Groups: rig.Trio(), Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+				in := &rig.Inbox{}
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("c")})
+				require.NoError(t, rig.PatientSend(p, "a"))
 				for i := range 2 {
 					require.NoError(t, c.PauseNameServer(i))
 				}
@@ -399,9 +395,9 @@ func TestNodesThatArePausedEndAtOnce(t *testing.T) {
 					return
 				}
 				time.Sleep(time.Minute)
-				require.NoError(t, patientSend(p, "b"))
+				require.NoError(t, rig.PatientSend(p, "b"))
 				time.Sleep(10 * time.Second)
-				assert.Equal(t, []string{"a", "b"}, in.bodies())
+				assert.Equal(t, []string{"a", "b"}, in.Bodies())
 			})
 		})
 	}

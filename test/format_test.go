@@ -17,6 +17,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var formatOpeners = flag.String("format.openers", "", "a directory with testdata/opener of each release, named by its newest format")
@@ -45,7 +46,7 @@ func storageFormat(t *testing.T, b *pocketmq.Broker) int {
 }
 
 func TestADirectoryGetsTheCurrentFormatAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
 		for b := range r.c.Brokers() {
 			assert.Equal(t, 6, storageFormat(t, b))
@@ -62,7 +63,7 @@ func TestASlaveFollowsTheMasterOfEachRelease(t *testing.T) {
 	}
 	for i := range fixtureReleases(t) {
 		t.Run(fmt.Sprint("format ", i+1), func(t *testing.T) {
-			ctx, q := t.Context(), queue("T", "broker-a", 0)
+			ctx, q := t.Context(), rig.Queue("T", "broker-a", 0)
 			master := exec.Command(filepath.Join(*formatOpeners, fmt.Sprint("master", i+1)), t.TempDir())
 			input, err := master.StdinPipe()
 			require.NoError(t, err)
@@ -71,7 +72,7 @@ func TestASlaveFollowsTheMasterOfEachRelease(t *testing.T) {
 			require.NoError(t, master.Start())
 			defer func() { assert.NoError(t, errors.Join(input.Close(), master.Wait())) }()
 			names := []string{""}
-			require.NoError(t, second(fmt.Fscan(output, &names[0])))
+			require.NoError(t, rig.ErrorOf(fmt.Fscan(output, &names[0])))
 
 			slave, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
 				Name: "broker-a", ID: 1, Dir: t.TempDir(), NameServers: names, Transport: overTCP(), Timings: pocketmq.Timings{SlaveSync: 100 * time.Millisecond},
@@ -82,7 +83,7 @@ func TestASlaveFollowsTheMasterOfEachRelease(t *testing.T) {
 			conn, err := overTCP().DialBroker(ctx, protocol.Dial{Addr: slave.Addr()})
 			require.NoError(t, err)
 			defer conn.Close()
-			a := startAdmin(t, pocketmq.AdminConfig{NameServers: names, Transport: overTCP()})
+			a := rig.StartAdmin(t, pocketmq.AdminConfig{NameServers: names, Transport: overTCP()})
 			p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: names, Transport: overTCP()})
 			require.NoError(t, err)
 			require.NoError(t, p.Start(ctx))
@@ -93,7 +94,7 @@ func TestASlaveFollowsTheMasterOfEachRelease(t *testing.T) {
 				require.NoError(t, a.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: queues}))
 				require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", RetryQueues: queues}))
 				for range queues {
-					require.NoError(t, second(p.SendTo(ctx, q, text("T", "x"))))
+					require.NoError(t, rig.ErrorOf(p.SendTo(ctx, q, rig.Text("T", "x"))))
 				}
 				require.NoError(t, a.SetOffset(ctx, "g", q, int64(queues)))
 				require.EventuallyWithT(t, func(t *assert.CollectT) {

@@ -10,12 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestAGroupConsumesOnlyOnceItIsCreated(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := loneBroker(t, "", pocketmq.BrokerConfig{DisableAutoCreateGroup: true})
-		_, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x")})
+		_, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x")})
 		require.NoError(t, err)
 		var received atomic.Int32
 		start := func(group string, pop bool) error {

@@ -11,11 +11,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/remoting"
-	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestGrowthOfCachedBytesEndsAtTheLimit(t *testing.T) {
@@ -23,8 +25,8 @@ func TestGrowthOfCachedBytesEndsAtTheLimit(t *testing.T) {
 	for _, sent := range []string{"before the start", "during long polls"} {
 		t.Run(sent, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}})
-				p, body := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1}), make([]byte, size)
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}})
+				p, body := rig.Producer(t, c, pocketmq.ProducerConfig{CompressOver: -1}), make([]byte, size)
 				_, _ = rand.NewChaCha8([32]byte{}).Read(body) // never fails
 				fill := func() {
 					for range queues {
@@ -37,8 +39,8 @@ func TestGrowthOfCachedBytesEndsAtTheLimit(t *testing.T) {
 				}
 				var consumed atomic.Int64
 				release := make(chan struct{})
-				co := consumer(t, c, pocketmq.ConsumerConfig{
-					Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Concurrency: 1, MaxCachedTotal: limit,
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+					Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Concurrency: 1, MaxCachedTotal: limit,
 					Handler: func(context.Context, []*pocketmq.MessageExt) error {
 						<-release
 						consumed.Add(1)
@@ -88,14 +90,14 @@ func TestGrowthOfTheHeapOfAStalledConsumer(t *testing.T) {
 	}{
 		{"push", func(t *testing.T, c *pocketmq.Cluster, group string) {
 			release := make(chan struct{})
-			co := consumer(t, c, pocketmq.ConsumerConfig{
-				Group: group, Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Concurrency: 1,
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: group, Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Concurrency: 1,
 				Handler: func(context.Context, []*pocketmq.MessageExt) error { <-release; return nil },
 			})
 			t.Cleanup(func() { close(release); assert.NoError(t, co.Close()) })
 		}},
 		{"pull", func(t *testing.T, c *pocketmq.Cluster, group string) {
-			co := puller(t, c, pocketmq.PullConsumerConfig{Group: group, Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+			co := puller(t, c, pocketmq.PullConsumerConfig{Group: group, Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset})
 			t.Cleanup(func() { assert.NoError(t, co.Close()) })
 		}},
 	}
@@ -104,8 +106,8 @@ func TestGrowthOfTheHeapOfAStalledConsumer(t *testing.T) {
 	for name, transport := range map[string]func() pocketmq.Transport{"memory": func() pocketmq.Transport { return pocketmq.InMemory() }, "tcp": overTCP} {
 		for _, kind := range kinds {
 			t.Run(name+"/"+kind.name, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Transport: transport(), Topics: map[string]int{"T": queues}})
-				p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+				c := rig.Run(t, pocketmq.ClusterConfig{Transport: transport(), Topics: map[string]int{"T": queues}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
 				before := liveHeap()
 				assertHeap := func(t *testing.T) {
 					require.Eventually(t, func() bool { return liveHeap()-before >= limit/2 }, time.Minute, 10*time.Millisecond)
@@ -140,10 +142,10 @@ func TestGrowthOfAConsumerWithItsTopics(t *testing.T) {
 			for i := range n {
 				topics[fmt.Sprint("T", i)], subs[fmt.Sprint("T", i)] = 4, pocketmq.Filter{}
 			}
-			c := run(t, pocketmq.ClusterConfig{Topics: topics})
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: topics})
 			var co *pocketmq.Consumer
 			start = bytesAllocatedBy(func() {
-				co = consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: subs, Handler: new(inbox).handler("")})
+				co = rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: subs, Handler: new(rig.Inbox).Handler("")})
 				synctest.Wait()
 			})
 			time.Sleep(6 * time.Second) // start offsets are committed
@@ -172,11 +174,11 @@ func TestGrowthOfJoinsAndDepartures(t *testing.T) {
 func assertJoinsAndDeparturesAreLinear(t *testing.T, transport func() pocketmq.Transport) {
 	measure := func(n int) (join, leave uint64) {
 		synctest.Test(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Transport: transport(), Topics: map[string]int{"T": growthSize(64, 256)}})
+			c := rig.Run(t, pocketmq.ClusterConfig{Transport: transport(), Topics: map[string]int{"T": growthSize(64, 256)}})
 			members := make([]*pocketmq.Consumer, n)
 			join = bytesAllocatedBy(func() {
 				for i := range members {
-					members[i] = consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Concurrency: 1, Handler: new(inbox).handler("")})
+					members[i] = rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Concurrency: 1, Handler: new(rig.Inbox).Handler("")})
 					synctest.Wait()
 				}
 			})
@@ -199,14 +201,14 @@ func assertJoinsAndDeparturesAreLinear(t *testing.T, transport func() pocketmq.T
 func TestGrowthOfTheHeapWithTinyCachedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const queues, limit = 100, 8 << 20
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}})
-		p, batch := producer(t, c, pocketmq.ProducerConfig{}), slices.Repeat([]*pocketmq.Message{text("T", "x")}, 600)
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}})
+		p, batch := rig.Producer(t, c, pocketmq.ProducerConfig{}), slices.Repeat([]*pocketmq.Message{rig.Text("T", "x")}, 600)
 		for range queues {
 			_, err := p.SendBatch(t.Context(), batch)
 			require.NoError(t, err)
 		}
-		co := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, MaxCachedTotal: limit,
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, MaxCachedTotal: limit,
 			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() },
 		})
 		time.Sleep(time.Second)

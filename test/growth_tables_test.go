@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // bytesWritten is what the process has passed to write calls so far; 0 except on Linux.
@@ -63,9 +64,9 @@ func growthTopics(n int) map[string]int {
 }
 
 func sendStep(t *testing.T, c *pocketmq.Cluster) func(topic string) {
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	return func(topic string) {
-		_, err := p.Send(t.Context(), text(topic, "first"))
+		_, err := p.Send(t.Context(), rig.Text(topic, "first"))
 		require.NoError(t, err)
 	}
 }
@@ -82,14 +83,14 @@ func inEachLayout(t *testing.T, f func(t *testing.T, groups []pocketmq.BrokerGro
 
 func TestGrowthOfFirstSends(t *testing.T) {
 	assertStepsAreLinear(t, growthSize(50, 500), func(t *testing.T, n int) func(string) {
-		return sendStep(t, run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: growthTopics(n)}))
+		return sendStep(t, rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: growthTopics(n)}))
 	})
 }
 
 func TestGrowthOfCreatedTopics(t *testing.T) {
 	inEachLayout(t, func(t *testing.T, groups []pocketmq.BrokerGroup) {
 		assertStepsAreLinear(t, growthSize(30, 500), func(t *testing.T, _ int) func(string) {
-			c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups})
+			c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups})
 			return func(topic string) {
 				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 4}))
 			}
@@ -100,7 +101,7 @@ func TestGrowthOfCreatedTopics(t *testing.T) {
 func TestGrowthOfAutoCreatedTopics(t *testing.T) {
 	inEachLayout(t, func(t *testing.T, groups []pocketmq.BrokerGroup) {
 		assertStepsAreLinear(t, growthSize(30, 100), func(t *testing.T, _ int) func(string) {
-			return sendStep(t, run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups}))
+			return sendStep(t, rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups}))
 		})
 	})
 }
@@ -108,7 +109,7 @@ func TestGrowthOfAutoCreatedTopics(t *testing.T) {
 func TestGrowthOfDeletedTopics(t *testing.T) {
 	inEachLayout(t, func(t *testing.T, groups []pocketmq.BrokerGroup) {
 		assertStepsAreLinear(t, growthSize(30, 100), func(t *testing.T, n int) func(string) {
-			c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups, Topics: growthTopics(n)})
+			c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups, Topics: growthTopics(n)})
 			send := sendStep(t, c)
 			for i := range n {
 				send(growthName(i))
@@ -121,9 +122,9 @@ func TestGrowthOfDeletedTopics(t *testing.T) {
 func TestGrowthOfStartedGroups(t *testing.T) {
 	inEachLayout(t, func(t *testing.T, groups []pocketmq.BrokerGroup) {
 		assertStepsAreLinear(t, growthSize(20, 100), func(t *testing.T, _ int) func(string) {
-			c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups, Topics: map[string]int{"T": 4}})
+			c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups, Topics: map[string]int{"T": 4}})
 			return func(group string) {
-				consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
 			}
 		})
 	})
@@ -134,11 +135,11 @@ func TestGrowthOfDeletedGroups(t *testing.T) {
 		t.Skip("needs -growth.large")
 	}
 	assertStepsAreLinear(t, 300, func(t *testing.T, n int) func(string) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
 		sendStep(t, c)("T")
 		for i := range n {
-			co := consumer(t, c, pocketmq.ConsumerConfig{
-				Group: growthName(i), Subscriptions: all("T"), From: pocketmq.FromFirstOffset,
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: growthName(i), Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset,
 				Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 			})
 			synctest.Wait()
@@ -155,8 +156,8 @@ func TestGrowthOfConcurrentlyCreatedTopics(t *testing.T) {
 			var allocated [2]uint64
 			for i, n := range []int{growthSize(20, 100), growthSize(200, 1000)} {
 				synctest.Test(t, func(t *testing.T) {
-					c := run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
-					p := producer(t, c, pocketmq.ProducerConfig{})
+					c := rig.Run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
+					p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 					c.Inject(pocketmq.Fault{Code: protocol.CodeGetRoute, Delay: time.Millisecond})
 					c.Inject(pocketmq.Fault{Code: protocol.CodeRegisterBroker, Delay: 10 * time.Millisecond})
 					allocated[i] = bytesAllocatedBy(func() {
@@ -164,7 +165,7 @@ func TestGrowthOfConcurrentlyCreatedTopics(t *testing.T) {
 						for i := range n {
 							all.Go(func() {
 								if how == "by sends" {
-									assert.NoError(t, startSend(t, t.Context(), p, text(growthName(i), "first")).wait().err)
+									assert.NoError(t, startSend(t, t.Context(), p, rig.Text(growthName(i), "first")).wait().err)
 								} else {
 									assert.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: growthName(i), ReadQueues: 4}))
 								}

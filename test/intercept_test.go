@@ -6,15 +6,17 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestSendInterceptorsSeeEveryKindOfSend(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		var calls []string
 		refusal := errors.New("refused")
 		named := func(name string) pocketmq.SendInterceptor {
@@ -32,13 +34,13 @@ func TestSendInterceptorsSeeEveryKindOfSend(t *testing.T) {
 			}
 		}
 		commit := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionCommit, nil }
-		p := producer(t, c, pocketmq.ProducerConfig{
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{
 			Interceptors: []pocketmq.SendInterceptor{named("a"), named("b")},
 			CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 				return commit(ctx)
 			},
 		})
-		ctx, m := t.Context(), text("T", "x")
+		ctx, m := t.Context(), rig.Text("T", "x")
 		stored := []string{"a1", "b1", "b true <nil>", "a true <nil>"}
 		for name, tc := range map[string]struct {
 			send func() error
@@ -74,8 +76,8 @@ func TestSendInterceptorsSeeEveryKindOfSend(t *testing.T) {
 }
 
 func TestConsumeInterceptorsWrapTheHandler(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		type key struct{}
 		named := func(name string) pocketmq.ConsumeInterceptor {
 			return func(ctx context.Context, info pocketmq.ConsumeInfo, next func(context.Context) error) error {
@@ -83,13 +85,13 @@ func TestConsumeInterceptorsWrapTheHandler(t *testing.T) {
 				return fmt.Errorf("%s of %s: %w", name, info.Group, next(context.WithValue(ctx, key{}, path+name)))
 			}
 		}
-		consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), Interceptors: []pocketmq.ConsumeInterceptor{named("a"), named("b")},
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), Interceptors: []pocketmq.ConsumeInterceptor{named("a"), named("b")},
 			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error {
 				return pocketmq.DeadLetter(fmt.Errorf("inside %s", ctx.Value(key{})))
 			},
 		})
-		mqtest.Publish(t, c, text("T", "x"))
+		mqtest.Publish(t, c, rig.Text("T", "x"))
 		mqtest.WaitConsumed(t, c, "g")
 		dead := mqtest.DeadLetters(t, c, "g")
 		require.Len(t, dead, 1)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestASubscriptionIsOlderThanItsRecreatedTopic(t *testing.T) {
@@ -20,14 +21,14 @@ func TestASubscriptionIsOlderThanItsRecreatedTopic(t *testing.T) {
 		"by time": {From: pocketmq.FromTime(time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC))},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t)
-				cfg.Group, cfg.Subscriptions = "g", all("U")
+				cfg.Group, cfg.Subscriptions = "g", rig.All("U")
 				require.Empty(t, r.consume(cfg))
 				require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), "U"))
-				crashAndRestart(t, r.c) // the config creates it again
+				rig.CrashAndRestart(t, r.c) // the config creates it again
 				r.send("U", 0, 8, 0)
-				assert.ElementsMatch(t, numbers(8), r.consume(cfg))
+				assert.ElementsMatch(t, rig.Numbers(8), r.consume(cfg))
 			})
 		})
 	}
@@ -43,7 +44,7 @@ func TestACommitAtASlaveBeginsASubscription(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
 				before(r)
 				r.send("U", 100, 104, 0)
@@ -52,23 +53,23 @@ func TestACommitAtASlaveBeginsASubscription(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				r.runFor(8*time.Second, "U")
 				require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
-				r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+				r.p = rig.Producer(t, r.c, pocketmq.ProducerConfig{})
 				r.send("U", 0, 8, 1)
 				r.outlastRetention()
-				assert.ElementsMatch(t, numbers(8), r.receive("U"))
+				assert.ElementsMatch(t, rig.Numbers(8), r.receive("U"))
 			})
 		})
 	}
 }
 
 func TestASlaveSavesAGroupsFirstCommitAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
 		r.send("U", 100, 104, 0)
 		time.Sleep(15 * time.Second)
 		require.NoError(t, r.c.Kill("broker-a", 0))
 		time.Sleep(2 * time.Second)
-		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true})
+		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: rig.All("U"), ManualCommit: true})
 		require.NoError(t, err)
 		_, err = c.Poll(ctx)
 		require.NoError(t, err)
@@ -84,13 +85,13 @@ func TestASlaveSavesAGroupsFirstCommitAtOnce(t *testing.T) {
 }
 
 func TestAMasterReportsWhatItDeletedBeforeASlaveBroughtAFirstCommit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
 		r.send("U", 0, 10, 1)
 		time.Sleep(15 * time.Second)
 		require.NoError(t, r.c.Kill("broker-a", 0))
 		time.Sleep(2 * time.Second)
-		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 4})
+		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: rig.All("U"), ManualCommit: true, PullBatchSize: 4})
 		require.NoError(t, err)
 		got, err := c.Poll(ctx)
 		require.NoError(t, err)
@@ -99,27 +100,27 @@ func TestAMasterReportsWhatItDeletedBeforeASlaveBroughtAFirstCommit(t *testing.T
 		require.Len(t, got, 4)
 		_ = c.Close() // no broker is left
 		require.NoError(t, r.c.Restart(ctx, "broker-a", 0))
-		time.Sleep(3 * pastRetention)
+		time.Sleep(3 * rig.PastRetention)
 		require.Zero(t, r.stored("U"))
 		require.NoError(t, r.c.Restart(ctx, "broker-a", 1))
-		time.Sleep(pastRetention)
+		time.Sleep(rig.PastRetention)
 		assert.Equal(t, map[string]int64{"g U ": 6}, r.lost())
 	})
 }
 
 func TestAGroupsFirstConsumerStartsOnAFullDisk(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "g", "U"))
 		r.send("U", 0, 500, 0)
 		require.NoError(t, r.c.FullDisk("broker-a", 0, true))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		var in inbox
-		c, err := r.c.StartConsumer(ctx, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("U"), Handler: in.handler("c")})
+		var in rig.Inbox
+		c, err := r.c.StartConsumer(ctx, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("U"), Handler: in.Handler("c")})
 		require.NoError(t, err)
 		time.Sleep(5 * time.Second)
-		assert.Len(t, in.bodies(), 500)
+		assert.Len(t, in.Bodies(), 500)
 
 		require.NoError(t, r.c.FullDisk("broker-a", 0, false))
 		time.Sleep(time.Minute)
@@ -130,17 +131,17 @@ func TestAGroupsFirstConsumerStartsOnAFullDisk(t *testing.T) {
 }
 
 func TestAPausedAssignmentDoesNotExpire(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		c, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
 		require.NoError(t, err)
-		require.NoError(t, c.Assign(t.Context(), queue("U", "broker-a", 0)))
-		c.Pause(queue("U", "broker-a", 0))
-		r.runFor(3*shortRetention, "T")
+		require.NoError(t, c.Assign(t.Context(), rig.Queue("U", "broker-a", 0)))
+		c.Pause(rig.Queue("U", "broker-a", 0))
+		r.runFor(3*rig.ShortRetention, "T")
 		require.NoError(t, c.Close())
 		r.send("U", 0, 8, 1)
 		r.outlastRetention()
-		assert.ElementsMatch(t, numbers(8), r.receive("U"))
+		assert.ElementsMatch(t, rig.Numbers(8), r.receive("U"))
 	})
 }
 
@@ -148,7 +149,7 @@ func TestCloningOffsetsClonesTheSubscription(t *testing.T) {
 	t.Parallel()
 	for _, topic := range []string{"U", ""} {
 		t.Run(topic, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t)
 				r.send("U", 100, 102, 5)
 				r.outlastRetention() // the queue no longer starts at 0
@@ -158,21 +159,21 @@ func TestCloningOffsetsClonesTheSubscription(t *testing.T) {
 				require.NoError(t, r.c.Admin().CloneOffsets(t.Context(), "old", "g", topic))
 				require.NoError(t, r.c.Admin().DeleteGroup(t.Context(), "old"))
 				r.outlastRetention()
-				assert.ElementsMatch(t, numbers(8), r.receive("U"))
+				assert.ElementsMatch(t, rig.Numbers(8), r.receive("U"))
 			})
 		})
 	}
 }
 
 func TestASlaveReplicatesAfterItsMasterWasDownForTheRetentionTime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
 		r.noise(20)
 		time.Sleep(10 * time.Second)
 		require.NoError(t, r.c.Kill("broker-a", 0))
-		time.Sleep(2 * pastRetention)
+		time.Sleep(2 * rig.PastRetention)
 		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
-		r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+		r.p = rig.Producer(t, r.c, pocketmq.ProducerConfig{})
 		r.noise(1)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

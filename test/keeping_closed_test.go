@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // closeForReads leaves a topic on broker-a without read queues, as mqadmin updateTopic -r 0 does.
@@ -27,10 +28,10 @@ func TestATopicWithoutReadQueuesKeepsOrReportsItsBacklog(t *testing.T) {
 	for _, keep := range []bool{true, false} {
 		for _, writeQueues := range []int{0, 4} {
 			t.Run(fmt.Sprintf("KeepUnconsumed=%v,writeQueues=%d", keep, writeQueues), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				rig.Bubble(t, func(t *testing.T) {
 					ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Config.KeepUnconsumed, cfg.Topics["U"] = keep, 4 })
 					require.Empty(t, r.receive("U"))
-					for _, body := range numbers(8) {
+					for _, body := range rig.Numbers(8) {
 						_, err := r.p.Send(ctx, &pocketmq.Message{Topic: "U", Body: []byte(body), Delay: time.Second})
 						require.NoError(t, err)
 					}
@@ -40,7 +41,7 @@ func TestATopicWithoutReadQueuesKeepsOrReportsItsBacklog(t *testing.T) {
 					r.outlastRetention()
 					require.NoError(t, r.c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", ReadQueues: 4}))
 					if keep {
-						assert.ElementsMatch(t, numbers(8), r.receive("U"))
+						assert.ElementsMatch(t, rig.Numbers(8), r.receive("U"))
 					} else {
 						assert.Equal(t, map[string]int64{"g U age": 8}, r.lost())
 					}

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const notConfirmed = "a subscription is not confirmed"
@@ -37,8 +38,8 @@ func TestASlaveReportsACommitWhoseBacklogNothingKeeps(t *testing.T) {
 		"without KeepUnconsumed":  {before: func(*retentionRig) {}, warnings: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var log lockedBuffer
+			rig.Bubble(t, func(t *testing.T) {
+				var log rig.LockedBuffer
 				ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
 					cfg.Groups[0].Slaves, cfg.Groups[0].Config.KeepUnconsumed, cfg.Logger = 1, tc.keep, slog.New(slog.NewTextHandler(&log, nil))
 				})
@@ -47,7 +48,7 @@ func TestASlaveReportsACommitWhoseBacklogNothingKeeps(t *testing.T) {
 				time.Sleep(15 * time.Second)
 				require.NoError(t, r.c.Kill("broker-a", 0))
 				time.Sleep(2 * time.Second)
-				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 2})
+				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: rig.All("U"), ManualCommit: true, PullBatchSize: 2})
 				require.NoError(t, err)
 				for range 2 { // the first commit must not count as a record
 					_, err = c.Poll(ctx)
@@ -55,7 +56,7 @@ func TestASlaveReportsACommitWhoseBacklogNothingKeeps(t *testing.T) {
 					assert.NoError(t, c.Commit(ctx))
 				}
 				synctest.Wait()
-				assert.Len(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events), tc.warnings)
+				assert.Len(t, rig.EventsOf[pocketmq.SubscriptionUnconfirmed](&r.events), tc.warnings)
 				assert.Equal(t, tc.warnings, strings.Count(log.String(), notConfirmed))
 
 				require.NoError(t, r.c.Restart(ctx, "broker-a", 0))
@@ -73,8 +74,8 @@ func TestASlaveWarnsOfANewGroupThatOnlyReads(t *testing.T) {
 	t.Parallel()
 	for name, warnings := range map[string]int{"without its master": 1, "far behind, with its master": 0} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var log lockedBuffer
+			rig.Bubble(t, func(t *testing.T) {
+				var log rig.LockedBuffer
 				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
 					cfg.Groups[0].Slaves, cfg.Groups[0].Config.SlaveReadBytes, cfg.Logger = 1, 1, slog.New(slog.NewTextHandler(&log, nil))
 				})
@@ -86,7 +87,7 @@ func TestASlaveWarnsOfANewGroupThatOnlyReads(t *testing.T) {
 				}
 				c, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, ManualCommit: true})
 				require.NoError(t, err)
-				require.NoError(t, c.Assign(t.Context(), queue("U", "broker-a", 0)))
+				require.NoError(t, c.Assign(t.Context(), rig.Queue("U", "broker-a", 0)))
 				for got := 0; got < 100; {
 					msgs, err := c.Poll(t.Context())
 					require.NoError(t, err)
@@ -103,13 +104,13 @@ func TestAMasterReportsASubscriptionThatAFailoverWouldLose(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []bool{true, false} {
 		t.Run(fmt.Sprint("KeepUnconsumed=", keep), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var log lockedBuffer
-				ctx, r := t.Context(), newKeepingRig(t, withFailover, func(cfg *pocketmq.ClusterConfig) {
+			rig.Bubble(t, func(t *testing.T) {
+				var log rig.LockedBuffer
+				ctx, r := t.Context(), newKeepingRig(t, rig.WithFailover, func(cfg *pocketmq.ClusterConfig) {
 					cfg.Groups[0].Config.KeepUnconsumed, cfg.Logger = keep, slog.New(slog.NewTextHandler(&log, nil))
 				})
 				read := func(group string) *pocketmq.PullConsumer {
-					c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: group, Subscriptions: all("U"), ManualCommit: true})
+					c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: group, Subscriptions: rig.All("U"), ManualCommit: true})
 					require.NoError(t, err)
 					_, err = c.Poll(ctx)
 					require.NoError(t, err)
@@ -122,7 +123,7 @@ func TestAMasterReportsASubscriptionThatAFailoverWouldLose(t *testing.T) {
 				c := read("g")
 				assert.NoError(t, errors.Join(c.Commit(ctx), established.Commit(ctx)))
 				time.Sleep(time.Minute)
-				reports := eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events)
+				reports := rig.EventsOf[pocketmq.SubscriptionUnconfirmed](&r.events)
 				require.Len(t, reports, 1)
 				assert.Equal(t, [3]string{"broker-a/0", "g", "U"}, [3]string{reports[0].Node, reports[0].Group, reports[0].Topic})
 				assert.ErrorContains(t, reports[0].Err, "slave")
@@ -145,9 +146,9 @@ func TestASubscriptionThatBeginsDuringAHandoverIsKeptOrWarnedOf(t *testing.T) {
 	for _, assigned := range []bool{false, true} {
 		for _, stay := range []time.Duration{0, 5 * time.Second} {
 			t.Run(fmt.Sprintf("assigned=%v,stay=%v", assigned, stay), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					var log lockedBuffer
-					ctx, r := t.Context(), newKeepingRig(t, withFailover, func(cfg *pocketmq.ClusterConfig) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+				rig.Bubble(t, func(t *testing.T) {
+					var log rig.LockedBuffer
+					ctx, r := t.Context(), newKeepingRig(t, rig.WithFailover, func(cfg *pocketmq.ClusterConfig) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 					time.Sleep(5 * time.Second)
 					for id := range int64(3) {
 						require.NoError(t, r.c.SlowDisk("broker-a", id, 2*time.Millisecond))
@@ -157,12 +158,12 @@ func TestASubscriptionThatBeginsDuringAHandoverIsKeptOrWarnedOf(t *testing.T) {
 					time.Sleep(5 * time.Millisecond)
 					cfg := pocketmq.PullConsumerConfig{Group: "g", ManualCommit: true}
 					if !assigned {
-						cfg.Subscriptions = all("U")
+						cfg.Subscriptions = rig.All("U")
 					}
 					c, err := r.c.StartPullConsumer(ctx, cfg)
 					require.NoError(t, err)
 					if assigned {
-						require.NoError(t, c.Assign(ctx, queue("U", "broker-a", 0)))
+						require.NoError(t, c.Assign(ctx, rig.Queue("U", "broker-a", 0)))
 					}
 					time.Sleep(stay)
 					require.NoError(t, errors.Join(c.Close(), <-elected))
@@ -170,7 +171,7 @@ func TestASubscriptionThatBeginsDuringAHandoverIsKeptOrWarnedOf(t *testing.T) {
 					list, err := r.c.Admin().Subscriptions(ctx, "g")
 					require.NoError(t, err)
 					kept, warned := len(list) == 1, strings.Contains(log.String(), notConfirmed)
-					assert.Len(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events), strings.Count(log.String(), notConfirmed))
+					assert.Len(t, rig.EventsOf[pocketmq.SubscriptionUnconfirmed](&r.events), strings.Count(log.String(), notConfirmed))
 					if stay > 0 {
 						assert.Equal(t, [2]bool{true, false}, [2]bool{kept, warned})
 					} else { // its last request may have had no response, so it may do both
@@ -182,24 +183,18 @@ func TestASubscriptionThatBeginsDuringAHandoverIsKeptOrWarnedOf(t *testing.T) {
 	}
 }
 
-// pairWithFailover is the smallest broker group in which a subscription needs a slave.
-func pairWithFailover(cfg *pocketmq.ClusterConfig) {
-	withFailover(cfg)
-	cfg.Groups[0].Slaves = 1
-}
-
 // readAndCommit runs a new consumer of the group g until it has committed some messages of U.
 func (r *retentionRig) readAndCommit(assigned bool, timeout time.Duration) {
 	ctx, cfg := r.t.Context(), pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, ManualCommit: true}
 	if !assigned {
-		cfg.Subscriptions = all("U")
+		cfg.Subscriptions = rig.All("U")
 	}
 	c, err := r.c.StartPullConsumer(ctx, cfg)
 	require.NoError(r.t, err)
 	if assigned {
-		require.NoError(r.t, c.Assign(ctx, queue("U", "broker-a", 0)))
+		require.NoError(r.t, c.Assign(ctx, rig.Queue("U", "broker-a", 0)))
 	}
-	require.NoError(r.t, second(c.Poll(ctx)))
+	require.NoError(r.t, rig.ErrorOf(c.Poll(ctx)))
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	assert.NoError(r.t, c.Commit(limited))
@@ -211,8 +206,8 @@ func TestTheCommitOfANewGroupWaitsForAHandover(t *testing.T) {
 	for _, assigned := range []bool{false, true} {
 		for after := time.Duration(0); after < 60*time.Millisecond; after += testenv.Size(7*time.Millisecond, time.Millisecond) {
 			t.Run(fmt.Sprintf("assigned=%v,after=%v", assigned, after), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					ctx, r := t.Context(), newKeepingRig(t, pairWithFailover)
+				rig.Bubble(t, func(t *testing.T) {
+					ctx, r := t.Context(), newKeepingRig(t, rig.PairWithFailover)
 					r.send("U", 0, 4, 0)
 					time.Sleep(5 * time.Second)
 					for id := range int64(2) {
@@ -227,7 +222,7 @@ func TestTheCommitOfANewGroupWaitsForAHandover(t *testing.T) {
 					list, err := r.c.Admin().Subscriptions(ctx, "g")
 					require.NoError(t, err)
 					assert.Len(t, list, 1)
-					assert.Empty(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
+					assert.Empty(t, rig.EventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
 				})
 			})
 		}
@@ -238,13 +233,13 @@ func TestACommitThatRacesAHandoverSucceeds(t *testing.T) {
 	t.Parallel()
 	for after := time.Duration(0); after < 24*time.Millisecond; after += testenv.Size(3*time.Millisecond, time.Millisecond) {
 		t.Run(after.String(), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				ctx, r := t.Context(), newKeepingRig(t, pairWithFailover)
+			rig.Bubble(t, func(t *testing.T) {
+				ctx, r := t.Context(), newKeepingRig(t, rig.PairWithFailover)
 				r.send("U", 0, 4, 0)
 				time.Sleep(5 * time.Second)
-				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true})
+				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: rig.All("U"), ManualCommit: true})
 				require.NoError(t, err)
-				require.NoError(t, second(c.Poll(ctx)))
+				require.NoError(t, rig.ErrorOf(c.Poll(ctx)))
 				require.NoError(t, errors.Join(r.c.SlowDisk("broker-a", 0, 2*time.Millisecond), r.c.SlowDisk("broker-a", 1, 2*time.Millisecond)))
 				elected := make(chan error, 1)
 				go func() { elected <- r.c.Elect(ctx, "broker-a", 1) }()
@@ -256,15 +251,15 @@ func TestACommitThatRacesAHandoverSucceeds(t *testing.T) {
 }
 
 func TestAHandoverThatEndsAConfirmationReportsNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		ctx, r := t.Context(), newKeepingRig(t, pairWithFailover)
+	rig.Bubble(t, func(t *testing.T) {
+		ctx, r := t.Context(), newKeepingRig(t, rig.PairWithFailover)
 		r.send("U", 0, 4, 0)
 		time.Sleep(5 * time.Second)
 		r.c.Links().Delay("broker-a/0", "broker-a/1", 20*time.Millisecond)
-		_, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U")})
+		_, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: rig.All("U")})
 		require.NoError(t, errors.Join(err, r.c.Elect(ctx, "broker-a", 1)))
 		time.Sleep(time.Minute)
-		assert.Empty(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
+		assert.Empty(t, rig.EventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
 	})
 }
 
@@ -272,8 +267,8 @@ func TestASlaveWithAFullDiskIsElectedWithTheSubscriptionsThatItAcknowledged(t *t
 	t.Parallel()
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				ctx, r := t.Context(), newKeepingRig(t, pairWithFailover)
+			rig.Bubble(t, func(t *testing.T) {
+				ctx, r := t.Context(), newKeepingRig(t, rig.PairWithFailover)
 				r.send("U", 0, 1, 0)
 				time.Sleep(4 * time.Second)
 				require.NoError(t, r.c.FullDisk("broker-a", 1, true))
@@ -307,14 +302,14 @@ func TestTheCommitOfANewGroupSucceedsInAnOutage(t *testing.T) {
 	} {
 		for _, timeout := range []time.Duration{100 * time.Millisecond, time.Minute} {
 			t.Run(fmt.Sprint(name, "/", timeout), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					r := newKeepingRig(t, pairWithFailover)
+				rig.Bubble(t, func(t *testing.T) {
+					r := newKeepingRig(t, rig.PairWithFailover)
 					r.send("U", 0, 4, 0)
 					time.Sleep(5 * time.Second)
 					require.NoError(t, fault(r.c))
 					r.readAndCommit(true, timeout)
 					synctest.Wait()
-					assert.NotEmpty(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
+					assert.NotEmpty(t, rig.EventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
 				})
 			})
 		}
@@ -322,14 +317,14 @@ func TestTheCommitOfANewGroupSucceedsInAnOutage(t *testing.T) {
 }
 
 func TestASlaveWarnsOfAConsumerThatCannotReachTheMaster(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var log lockedBuffer
+	rig.Bubble(t, func(t *testing.T) {
+		var log rig.LockedBuffer
 		r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
 			cfg.Groups[0].Slaves, cfg.Logger = 1, slog.New(slog.NewTextHandler(&log, nil))
 		})
 		time.Sleep(5 * time.Second)
 		r.c.Links().Cut("127.0.0.1@far", "broker-a/0")
-		c, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", InstanceName: "far", Subscriptions: all("U")})
+		c, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", InstanceName: "far", Subscriptions: rig.All("U")})
 		require.NoError(t, err)
 		time.Sleep(5 * time.Second)
 		require.NoError(t, c.Close())
@@ -341,11 +336,11 @@ func TestASlaveWarnsOfAConsumerThatCannotReachTheMaster(t *testing.T) {
 func TestASlaveDoesNotWarnOfAGroupThatWasDeletedAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, layout := range map[string]func(*pocketmq.ClusterConfig){
-		"slave": func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 }, "failover": withFailover,
+		"slave": func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 }, "failover": rig.WithFailover,
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var log lockedBuffer
+			rig.Bubble(t, func(t *testing.T) {
+				var log rig.LockedBuffer
 				r := newKeepingRig(t, layout, func(cfg *pocketmq.ClusterConfig) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 				time.Sleep(5 * time.Second)
 				r.runFor(100*time.Millisecond, "U")
@@ -367,18 +362,18 @@ func TestASubscriptionThatWaitsForThePeriodicSaveSurvives(t *testing.T) {
 		"a backup": func(r *retentionRig, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 			cfg.Dir = r.t.TempDir()
 			require.NoError(r.t, r.c.Backup(r.t.Context(), cfg.Dir))
-			stop(r.t, r.c)
-			return run(r.t, cfg)
+			rig.Stop(r.t, r.c)
+			return rig.Run(r.t, cfg)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				var config pocketmq.ClusterConfig
-				var log lockedBuffer
-				ctx, r := t.Context(), newKeepingRig(t, withFailover, func(cfg *pocketmq.ClusterConfig) {
+				var log rig.LockedBuffer
+				ctx, r := t.Context(), newKeepingRig(t, rig.WithFailover, func(cfg *pocketmq.ClusterConfig) {
 					config, cfg.Logger = *cfg, slog.New(slog.NewTextHandler(&log, nil))
 				})
-				topics := all("T")
+				topics := rig.All("T")
 				for i := range 260 {
 					topics[fmt.Sprint("X", i)] = pocketmq.Filter{}
 				}
@@ -397,7 +392,7 @@ func TestASubscriptionThatWaitsForThePeriodicSaveSurvives(t *testing.T) {
 }
 
 func TestALateOffsetFromASlaveRepeatsNoReport(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
 			cfg.Groups[0].Slaves, cfg.Groups[0].Config.KeepUnconsumed = 1, false
 		})
@@ -406,21 +401,21 @@ func TestALateOffsetFromASlaveRepeatsNoReport(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		require.NoError(t, r.c.Kill("broker-a", 0))
 		time.Sleep(2 * time.Second)
-		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 4})
+		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: rig.All("U"), ManualCommit: true, PullBatchSize: 4})
 		require.NoError(t, err)
 		_, err = c.Poll(ctx)
 		require.NoError(t, errors.Join(err, c.Commit(ctx), c.Close(), r.c.Broker("broker-a", 1).Close(), r.c.Restart(ctx, "broker-a", 0)))
-		time.Sleep(3 * pastRetention)
+		time.Sleep(3 * rig.PastRetention)
 		require.NoError(t, r.c.Restart(ctx, "broker-a", 1))
-		time.Sleep(pastRetention)
+		time.Sleep(rig.PastRetention)
 		assert.Equal(t, map[string]int64{"g U age": 10}, r.lost())
 	})
 }
 
 func TestASlaveWarnsOfEachOfVeryManySubscriptions(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		const groups, topics = 11, 1000
-		var log lockedBuffer
+		var log rig.LockedBuffer
 		r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
 			cfg.Groups[0].Slaves, cfg.Logger = 1, slog.New(slog.NewTextHandler(&log, nil))
 		})

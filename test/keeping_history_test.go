@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // TestKeepingHistories varies what users and operators do. Its model knows only what they know:
@@ -36,15 +37,13 @@ func TestKeepingHistories(t *testing.T) {
 			h.reconfigure, h.reconfigure, h.reconfigure, h.shrink, h.withOtherGroups, h.withOtherGroups, h.appendEvent, h.appendEvent,
 		}
 		for range 30 {
-			pick(h.rng, operations)()
+			rig.Pick(h.rng, operations)()
 			h.checkEvents()
 		}
 		h.check()
 		h.checkProgress()
 	})
 }
-
-func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }
 
 // subscriptionModel is what a user knows about one group and topic.
 type subscriptionModel struct {
@@ -56,7 +55,7 @@ type subscriptionModel struct {
 
 // certain reports whether the subscription is in force.
 func (s *subscriptionModel) certain() bool {
-	return s.begun && (s.declared || s.unused < shortRetention)
+	return s.begun && (s.declared || s.unused < rig.ShortRetention)
 }
 
 type groupTopic struct{ group, topic string }
@@ -68,7 +67,7 @@ type keepingHistory struct {
 	cfg    pocketmq.ClusterConfig
 	c      *pocketmq.Cluster
 	p      *pocketmq.Producer
-	events eventLog
+	events rig.EventLog
 
 	groups, topics []string
 	hasLate        bool // topic "late" exists
@@ -95,11 +94,11 @@ func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 			h.model[groupTopic{group, topic}] = &subscriptionModel{owed: make(map[string]bool)}
 		}
 	}
-	broker := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: smallFile, Retention: shortRetention, KeepUnconsumed: rec.Seed%4 > 1}
+	broker := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: rig.SmallFile, Retention: rig.ShortRetention, KeepUnconsumed: rec.Seed%4 > 1}
 	h.cfg = pocketmq.ClusterConfig{
-		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2, "noise": 1, "doomed": 1, "log": 1},
+		Logger: rec.Logger(), OnEvent: h.events.Add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2, "noise": 1, "doomed": 1, "log": 1},
 		TopicMaxAge: map[string]time.Duration{"log": logAge},
-		Groups:      pair(int(rec.Seed%3), broker), Durable: rec.Seed%4 == 1, Subscriptions: map[string][]string{"failing": {"doomed"}},
+		Groups:      rig.Pair(int(rec.Seed%3), broker), Durable: rec.Seed%4 == 1, Subscriptions: map[string][]string{"failing": {"doomed"}},
 	}
 	if rec.Seed%5 == 1 {
 		h.cfg.Groups[0].Config.MaxBytes = 4 << 20
@@ -108,17 +107,17 @@ func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 		h.unclaimed[topic] = nil
 	}
 	if rec.Seed%3 == 2 {
-		withFailover(&h.cfg)
+		rig.WithFailover(&h.cfg)
 	}
 	h.start()
 	return h
 }
 
 func (h *keepingHistory) start() {
-	h.c = run(h.t, h.cfg)
-	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{})
+	h.c = rig.Run(h.t, h.cfg)
+	h.p = rig.Producer(h.t, h.c, pocketmq.ProducerConfig{})
 	if h.mayBeDurable() { // or it would keep the noise
-		consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: all("noise"), Handler: new(inbox).handler("")})
+		rig.Consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: rig.All("noise"), Handler: new(rig.Inbox).Handler("")})
 	}
 }
 
@@ -136,7 +135,7 @@ func (h *keepingHistory) keeps() bool { return h.cfg.Durable || h.cfg.Groups[0].
 
 func (h *keepingHistory) exists(topic string) bool { return topic != "late" || h.hasLate }
 
-func (h *keepingHistory) send() { h.sendTo(pick(h.rng, h.topics)) }
+func (h *keepingHistory) send() { h.sendTo(rig.Pick(h.rng, h.topics)) }
 
 func (h *keepingHistory) sendTo(topic string) {
 	if !h.exists(topic) {
@@ -149,7 +148,7 @@ func (h *keepingHistory) sendTo(topic string) {
 				s.owed[body] = h.keeps()
 			}
 		})
-		_, err := h.p.Send(h.t.Context(), text(topic, "%s", body))
+		_, err := h.p.Send(h.t.Context(), rig.Text(topic, "%s", body))
 		h.rec.Op("send %s to %s: %v", body, topic, err)
 		if err != nil {
 			h.eachGroup(topic, func(s *subscriptionModel) { delete(s.owed, body) })
@@ -177,12 +176,12 @@ func (h *keepingHistory) putTopic(topic string, retention time.Duration) {
 }
 
 func (h *keepingHistory) setRetention() {
-	h.putTopic(pick(h.rng, h.topics), pick(h.rng, []time.Duration{5 * time.Second, 3 * shortRetention, -1}))
+	h.putTopic(rig.Pick(h.rng, h.topics), rig.Pick(h.rng, []time.Duration{5 * time.Second, 3 * rig.ShortRetention, -1}))
 }
 
 // deleteTopic discards the messages of a topic, but not its subscriptions. U is created again at once.
 func (h *keepingHistory) deleteTopic() {
-	topic := pick(h.rng, h.topics[1:])
+	topic := rig.Pick(h.rng, h.topics[1:])
 	if !h.exists(topic) {
 		return
 	}
@@ -228,8 +227,8 @@ func (h *keepingHistory) claim(group string, topics ...string) {
 
 // postpone has a group put off all that it receives with RetryIn. It still owes those messages.
 func (h *keepingHistory) postpone() {
-	group, topics, wait := pick(h.rng, h.groups), h.someTopics(), time.Duration(1+h.rng.IntN(120))*time.Second
-	cfg := pocketmq.ConsumerConfig{Group: group, Subscriptions: all(topics...), Pop: h.rng.IntN(2) == 0, Orderly: h.rng.IntN(2) == 0, MaxReconsume: 1000}
+	group, topics, wait := rig.Pick(h.rng, h.groups), h.someTopics(), time.Duration(1+h.rng.IntN(120))*time.Second
+	cfg := pocketmq.ConsumerConfig{Group: group, Subscriptions: rig.All(topics...), Pop: h.rng.IntN(2) == 0, Orderly: h.rng.IntN(2) == 0, MaxReconsume: 1000}
 	sendsBack := !cfg.Pop && !cfg.Orderly
 	cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 		h.mu.Lock()
@@ -237,12 +236,12 @@ func (h *keepingHistory) postpone() {
 		if s := h.model[groupTopic{group, m.Topic}]; sendsBack {
 			s.sentBack = append(s.sentBack, string(m.Body))
 		}
-		return pocketmq.RetryIn(errTrial, wait)
+		return pocketmq.RetryIn(rig.ErrTrial, wait)
 	})
 	h.rec.Op("group %s postpones %v by %v, pop %v, orderly %v", group, topics, wait, cfg.Pop, cfg.Orderly)
 	h.claim(group, topics...)
 	defer h.ran(group, topics, time.Now())
-	c := consumer(h.t, h.c, cfg)
+	c := rig.Consumer(h.t, h.c, cfg)
 	time.Sleep(500 * time.Millisecond)
 	require.NoError(h.t, c.Shutdown(h.t.Context()))
 }
@@ -257,12 +256,12 @@ func (h *keepingHistory) makeDeadLetters() {
 	}
 	giveUp := pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 		stays(string(m.Body))
-		return pocketmq.DeadLetter(errTrial)
+		return pocketmq.DeadLetter(rig.ErrTrial)
 	})
-	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("doomed"), Pop: h.rng.IntN(2) == 0, Handler: giveUp})
+	c := rig.Consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: rig.All("doomed"), Pop: h.rng.IntN(2) == 0, Handler: giveUp})
 	for range 1 + h.rng.IntN(5) {
 		body := h.nextBody()
-		_, err := h.p.Send(h.t.Context(), text("doomed", "%s", body))
+		_, err := h.p.Send(h.t.Context(), rig.Text("doomed", "%s", body))
 		h.rec.Op("make the dead letter %s: %v", body, err)
 		if err == nil {
 			stays(body)
@@ -296,10 +295,10 @@ func (h *keepingHistory) resolveDeadLetters() {
 		}
 	}
 	if !resend {
-		require.NoError(h.t, second(h.c.Admin().DeleteDeadLetters(h.t.Context(), "failing", ids)))
+		require.NoError(h.t, rig.ErrorOf(h.c.Admin().DeleteDeadLetters(h.t.Context(), "failing", ids)))
 		return
 	}
-	require.NoError(h.t, second(h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), "failing", ids)))
+	require.NoError(h.t, rig.ErrorOf(h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), "failing", ids)))
 	h.makeDeadLetters()
 }
 
@@ -330,7 +329,7 @@ func (h *keepingHistory) someTopics() []string {
 }
 
 func (h *keepingHistory) runGroup() {
-	group, topics, d := pick(h.rng, h.groups), h.someTopics(), pick(h.rng, []time.Duration{0, time.Second, 3 * time.Second, 25 * time.Second, 90 * time.Second})
+	group, topics, d := rig.Pick(h.rng, h.groups), h.someTopics(), rig.Pick(h.rng, []time.Duration{0, time.Second, 3 * time.Second, 25 * time.Second, 90 * time.Second})
 	if kind := h.rng.IntN(3); kind < 2 {
 		h.push(group, topics, kind == 1, d)
 	} else {
@@ -347,7 +346,7 @@ func (h *keepingHistory) pushDuring(group string, topics []string, pop bool, ope
 	h.rec.Op("start group %s on %v, pop %v", group, topics, pop)
 	h.claim(group, topics...)
 	since := time.Now()
-	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all(topics...), Pop: pop, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+	c := rig.Consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: group, Subscriptions: rig.All(topics...), Pop: pop, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 		h.received(group, msgs)
 		return nil
 	}})
@@ -362,15 +361,15 @@ func (h *keepingHistory) pushDuring(group string, topics []string, pop bool, ope
 }
 
 func (h *keepingHistory) whileConsuming() {
-	change := pick(h.rng, []func(){h.deleteTopic, h.deleteTopic, h.setRetention, h.grow, h.fillDisk, h.restartMember})
-	h.pushDuring(pick(h.rng, h.groups), h.someTopics(), h.rng.IntN(2) == 0, h.send, change, h.send, func() { time.Sleep(time.Second) })
+	change := rig.Pick(h.rng, []func(){h.deleteTopic, h.deleteTopic, h.setRetention, h.grow, h.fillDisk, h.restartMember})
+	h.pushDuring(rig.Pick(h.rng, h.groups), h.someTopics(), h.rng.IntN(2) == 0, h.send, change, h.send, func() { time.Sleep(time.Second) })
 }
 
 // assign gives a consumer one queue of each topic.
 func (h *keepingHistory) assign(group string, topics []string, d time.Duration) {
 	var queues []pocketmq.MessageQueue
 	for _, topic := range topics {
-		queues = append(queues, queue(topic, "broker-a", 0))
+		queues = append(queues, rig.Queue(topic, "broker-a", 0))
 	}
 	h.rec.Op("assign %v to group %s for %v", queues, group, d)
 	h.claim(group, topics...)
@@ -394,11 +393,11 @@ func (h *keepingHistory) poll(group string, c *pocketmq.PullConsumer) (read bool
 
 // visit does what pocketmq consume --group does.
 func (h *keepingHistory) visit() {
-	group, topic := pick(h.rng, h.groups), pick(h.rng, h.topics[:2])
+	group, topic := rig.Pick(h.rng, h.groups), rig.Pick(h.rng, h.topics[:2])
 	h.rec.Op("visit %s as group %s", topic, group)
 	h.claim(group, topic)
 	defer h.ran(group, []string{topic}, time.Now())
-	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: group, From: pocketmq.FromFirstOffset, Subscriptions: all(topic)})
+	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: group, From: pocketmq.FromFirstOffset, Subscriptions: rig.All(topic)})
 	require.NoError(h.t, err)
 	h.poll(group, c)
 	require.NoError(h.t, c.Commit(h.t.Context()))
@@ -407,11 +406,11 @@ func (h *keepingHistory) visit() {
 
 // peek reads the noise with Pull, which must not keep it.
 func (h *keepingHistory) peek() {
-	group := pick(h.rng, []string{"g", "viewer"})
+	group := rig.Pick(h.rng, []string{"g", "viewer"})
 	h.rec.Op("pull noise as group %s", group)
 	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: group})
 	require.NoError(h.t, err)
-	require.NoError(h.t, errors.Join(second(c.Pull(h.t.Context(), queue("noise", "broker-a", 0), 0, 1)), c.Close()))
+	require.NoError(h.t, errors.Join(rig.ErrorOf(c.Pull(h.t.Context(), rig.Queue("noise", "broker-a", 0), 0, 1)), c.Close()))
 }
 
 // visitSlave reads and commits while the master is down. The master then runs without that slave for a
@@ -420,7 +419,7 @@ func (h *keepingHistory) visitSlave() {
 	if h.cfg.Groups[0].Slaves != 1 {
 		return
 	}
-	ctx, at := h.t.Context(), groupTopic{pick(h.rng, h.groups), pick(h.rng, h.topics[:2])}
+	ctx, at := h.t.Context(), groupTopic{rig.Pick(h.rng, h.groups), rig.Pick(h.rng, h.topics[:2])}
 	delete(h.unclaimed, at.topic) // its subscription may or may not begin
 	h.sendTo(at.topic)
 	h.settle()
@@ -429,11 +428,11 @@ func (h *keepingHistory) visitSlave() {
 	since := time.Now()
 	c, err := h.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: at.group, From: pocketmq.FromFirstOffset, ManualCommit: true})
 	require.NoError(h.t, err)
-	require.NoError(h.t, c.Assign(ctx, queue(at.topic, "broker-a", 0)))
+	require.NoError(h.t, c.Assign(ctx, rig.Queue(at.topic, "broker-a", 0)))
 	read := h.poll(at.group, c)
 	require.NoError(h.t, c.Commit(ctx))
 	synctest.Wait()
-	reported := slices.ContainsFunc(eventsOf[pocketmq.SubscriptionUnconfirmed](&h.events), func(e pocketmq.SubscriptionUnconfirmed) bool {
+	reported := slices.ContainsFunc(rig.EventsOf[pocketmq.SubscriptionUnconfirmed](&h.events), func(e pocketmq.SubscriptionUnconfirmed) bool {
 		return at == groupTopic{e.Group, e.Topic}
 	})
 	h.rec.Op("commit %v at the slave, unconfirmed: %v", at, reported)
@@ -442,7 +441,7 @@ func (h *keepingHistory) visitSlave() {
 	if read && !reported && h.keeps() {
 		h.model[at].begun = true
 	}
-	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
+	h.p = rig.Producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
 	h.sendTo(at.topic)
 	h.wait()
 	require.NoError(h.t, h.c.Restart(ctx, "broker-a", 1))
@@ -450,7 +449,7 @@ func (h *keepingHistory) visitSlave() {
 }
 
 func (h *keepingHistory) declare() {
-	at := groupTopic{pick(h.rng, h.groups), pick(h.rng, h.topics)}
+	at := groupTopic{rig.Pick(h.rng, h.groups), rig.Pick(h.rng, h.topics)}
 	h.rec.Op("declare %v", at)
 	h.claim(at.group, at.topic)
 	require.NoError(h.t, h.c.Admin().CreateSubscription(h.t.Context(), at.group, at.topic))
@@ -458,7 +457,7 @@ func (h *keepingHistory) declare() {
 }
 
 func (h *keepingHistory) giveUp() {
-	ctx, admin, at := h.t.Context(), h.c.Admin(), groupTopic{pick(h.rng, h.groups), pick(h.rng, h.topics)}
+	ctx, admin, at := h.t.Context(), h.c.Admin(), groupTopic{rig.Pick(h.rng, h.groups), rig.Pick(h.rng, h.topics)}
 	end := func(topic string) {
 		h.model[groupTopic{at.group, topic}] = &subscriptionModel{owed: make(map[string]bool)}
 	}
@@ -492,12 +491,12 @@ func (h *keepingHistory) grow() {
 		h.queues["T"]++
 		h.putTopic("T", 0)
 	}
-	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
+	h.p = rig.Producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
 }
 
 // shrink asks for one queue. Brokers may refuse that, or keep the others readable.
 func (h *keepingHistory) shrink() {
-	topic, unprotected := pick(h.rng, h.topics[:2]), false
+	topic, unprotected := rig.Pick(h.rng, h.topics[:2]), false
 	h.eachGroup(topic, func(s *subscriptionModel) {
 		unprotected = unprotected || !s.certain() && slices.Contains(slices.Collect(maps.Values(s.owed)), false)
 	})
@@ -518,12 +517,12 @@ func (h *keepingHistory) shrink() {
 // reconfigure starts the cluster with another Durable, limit and number of queues.
 func (h *keepingHistory) reconfigure() {
 	h.cfg.Durable = h.mayBeDurable() && !h.cfg.Durable
-	limit, topic := pick(h.rng, []int64{0, 4 << 20, 8 << 20}), pick(h.rng, h.topics[:2])
+	limit, topic := rig.Pick(h.rng, []int64{0, 4 << 20, 8 << 20}), rig.Pick(h.rng, h.topics[:2])
 	h.cfg.Groups[0].Config.MaxBytes = limit
 	h.cfg.Topics[topic] = 1 + h.rng.IntN(3)
 	h.queues[topic] = max(h.queues[topic], h.cfg.Topics[topic])
 	h.rec.Op("configure Durable %v, the limit %d and the topics %v", h.cfg.Durable, limit, h.cfg.Topics)
-	pick(h.rng, []func(){h.reopen, h.reopen, h.restoreBackup})()
+	rig.Pick(h.rng, []func(){h.reopen, h.reopen, h.restoreBackup})()
 }
 
 // withOtherGroups runs the cluster for a while with any of its broker groups dropped or renamed.
@@ -538,18 +537,18 @@ func (h *keepingHistory) withOtherGroups() {
 		running = append(running, renamed)
 	}
 	if len(running) == 0 {
-		running = append(running, pick(h.rng, every))
+		running = append(running, rig.Pick(h.rng, every))
 	}
 	h.cfg.Groups = running
 	h.reopen()
-	h.sendTo(pick(h.rng, h.topics[:2]))
+	h.sendTo(rig.Pick(h.rng, h.topics[:2]))
 	h.wait()
 	h.cfg.Groups = every
 	h.reopen()
 }
 
 // logAge is the MaxAge of topic "log", which has no subscription.
-const logAge = 5 * shortRetention
+const logAge = 5 * rig.ShortRetention
 
 // loggedEvent is a durable message of that topic.
 type loggedEvent struct {
@@ -560,7 +559,7 @@ type loggedEvent struct {
 
 func (h *keepingHistory) appendEvent() {
 	body, sent := h.nextBody(), time.Now()
-	res, err := h.p.SendTo(h.t.Context(), queue("log", "broker-a", 0), text("log", "%s", body))
+	res, err := h.p.SendTo(h.t.Context(), rig.Queue("log", "broker-a", 0), rig.Text("log", "%s", body))
 	h.rec.Op("append the event %s: %v", body, err)
 	if err == nil && h.cfg.Durable {
 		h.logged = append(h.logged, loggedEvent{body, res.QueueOffset, sent})
@@ -576,11 +575,11 @@ func (h *keepingHistory) checkEvents() {
 	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: "viewer"})
 	require.NoError(h.t, err)
 	for _, e := range h.logged {
-		res, err := c.Pull(h.t.Context(), queue("log", "broker-a", 0), e.offset, 1)
+		res, err := c.Pull(h.t.Context(), rig.Queue("log", "broker-a", 0), e.offset, 1)
 		require.NoError(h.t, err)
 		isWarnedOfLostTail := res.Status == pocketmq.PullOffsetIllegal && res.NextOffset < e.offset // once after a restore
 		if isWarnedOfLostTail {
-			res, err = c.Pull(h.t.Context(), queue("log", "broker-a", 0), e.offset, 1)
+			res, err = c.Pull(h.t.Context(), rig.Queue("log", "broker-a", 0), e.offset, 1)
 			require.NoError(h.t, err)
 		}
 		require.Len(h.t, res.Messages, 1, "event %s at offset %d after %v: %+v", e.body, e.offset, time.Since(e.sent), res)
@@ -608,7 +607,7 @@ func (h *keepingHistory) reopen() {
 			require.NoError(h.t, h.c.Kill(b.Name(), b.ID()))
 		}
 	}
-	stop(h.t, h.c)
+	rig.Stop(h.t, h.c)
 	h.wait()
 	h.start()
 }
@@ -632,7 +631,7 @@ func (h *keepingHistory) settle() {
 }
 
 func (h *keepingHistory) restartMember() {
-	g := pick(h.rng, h.cfg.Groups)
+	g := rig.Pick(h.rng, h.cfg.Groups)
 	id, kind := h.rng.Int64N(int64(g.Slaves)+1), h.rng.IntN(3)
 	if h.rng.IntN(2) == 0 {
 		id = h.c.Master(g.Name).ID()
@@ -650,7 +649,7 @@ func (h *keepingHistory) restoreBackup() {
 	h.rec.Op("back up")
 	h.cfg.Dir = h.t.TempDir()
 	require.NoError(h.t, h.c.Backup(h.t.Context(), h.cfg.Dir))
-	stop(h.t, h.c)
+	rig.Stop(h.t, h.c)
 	h.wait()
 	h.start()
 }
@@ -660,19 +659,19 @@ func (h *keepingHistory) checkProgress() {
 		h.cfg.Groups = h.cfg.Groups[:1]
 		h.reopen()
 	}
-	phase := progressPhase{c: h.c, topic: "T", retention: shortRetention}
+	phase := rig.ProgressPhase{Cluster: h.c, Topic: "T", Retention: rig.ShortRetention}
 	for _, topic := range h.topics {
-		h.putTopic(topic, shortRetention)
+		h.putTopic(topic, rig.ShortRetention)
 	}
 	for _, group := range h.groups {
-		phase.readers = append(phase.readers, pocketmq.ConsumerConfig{Group: group, Subscriptions: all(h.topics...), Pop: h.rng.IntN(2) == 0})
+		phase.Readers = append(phase.Readers, pocketmq.ConsumerConfig{Group: group, Subscriptions: rig.All(h.topics...), Pop: h.rng.IntN(2) == 0})
 	}
-	phase.readers = append(phase.readers, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("doomed"), Pop: h.rng.IntN(2) == 0})
-	phase.run(h.t, h.rec)
+	phase.Readers = append(phase.Readers, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: rig.All("doomed"), Pop: h.rng.IntN(2) == 0})
+	phase.Run(h.t, h.rec)
 }
 
 func (h *keepingHistory) check() {
-	time.Sleep(2 * pastRetention)
+	time.Sleep(2 * rig.PastRetention)
 	h.deadLetters()
 	for b := range h.c.Brokers() {
 		assert.Less(h.t, b.Metrics().Store.LogBytes, int64(60<<10), "%s/%d keeps the noise", b.Name(), b.ID())
@@ -682,7 +681,7 @@ func (h *keepingHistory) check() {
 	}
 	synctest.Wait()
 	reported := make(map[groupTopic]int)
-	for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&h.events) {
+	for _, e := range rig.EventsOf[pocketmq.UnconsumedDeleted](&h.events) {
 		reported[groupTopic{e.Group, e.Topic}] += int(e.Messages)
 	}
 	for at, s := range h.model {
@@ -699,5 +698,5 @@ func (h *keepingHistory) check() {
 	for _, s := range subscriptions {
 		assert.True(h.t, s.Topic != "noise" || s.Group == "noise", "group %s subscribes to the noise", s.Group)
 	}
-	check(h.t, h.c)
+	rig.Check(h.t, h.c)
 }

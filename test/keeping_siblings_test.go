@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // slowStart is a log handler that delays the start of some nodes, when they create their loggers.
@@ -33,24 +34,24 @@ func (s slowStart) WithAttrs(attrs []slog.Attr) slog.Handler {
 }
 
 func TestARestoredBrokerDeletesNothingWhileAnotherGroupHasOnlyEmptyMembers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		cfg := expiringGroups(t.TempDir(), false, "a", "b")
 		for i := range cfg.Groups {
 			cfg.Groups[i].Config.KeepUnconsumed = true
 		}
-		withFailover(&cfg)
-		c := run(t, cfg)
+		rig.WithFailover(&cfg)
+		c := rig.Run(t, cfg)
 		declare := &protocol.UpdateSubscriptionRequest{Group: "g", Topic: "T", State: protocol.SubscriptionDeclared}
-		require.NoError(t, callAs(t, c.Transport(), c.Master("a"), acl.Credentials{}, declare))
+		require.NoError(t, rig.CallAs(t, c.Transport(), c.Master("a"), acl.Credentials{}, declare))
 		fillLogFiles(t, c, "b")
 		cfg.Dir = t.TempDir()
 		require.NoError(t, c.Backup(t.Context(), cfg.Dir)) // before b has copied the subscription
-		stop(t, c)
+		rig.Stop(t, c)
 
-		cfg.Logger = slog.New(slowStart{nodes: []string{"a/0"}, delay: 2 * pastRetention})
-		stats, err := run(t, cfg).Admin().TopicStats(t.Context(), "T")
+		cfg.Logger = slog.New(slowStart{nodes: []string{"a/0"}, delay: 2 * rig.PastRetention})
+		stats, err := rig.Run(t, cfg).Admin().TopicStats(t.Context(), "T")
 		require.NoError(t, err)
-		kept := stats[queue("T", "b", 0)]
+		kept := stats[rig.Queue("T", "b", 0)]
 		assert.EqualValues(t, 20, kept.MaxOffset-kept.MinOffset)
 	})
 }
@@ -61,7 +62,7 @@ func TestNoOutdatedBrokerBringsBackADeletedGroup(t *testing.T) {
 		before, after []int64  // the members of a that stop before and after the deletion
 		slow          []string // if set, the whole cluster restarts, and these nodes start late
 	}
-	eachInBubble(t, map[string]outage{
+	rig.EachInBubble(t, map[string]outage{
 		"a slave without its master":   {before: []int64{1}, after: []int64{0}},
 		"a stopped broker group":       {before: []int64{1, 0}},
 		"the member that starts first": {failover: true, before: []int64{2}, slow: []string{"a/0", "a/1"}},
@@ -69,9 +70,9 @@ func TestNoOutdatedBrokerBringsBackADeletedGroup(t *testing.T) {
 		cfg := expiringGroups(t.TempDir(), true, "a", "b")
 		cfg.Groups[0].Slaves = 1
 		if tc.failover {
-			withFailover(&cfg)
+			rig.WithFailover(&cfg)
 		}
-		c := run(t, cfg)
+		c := rig.Run(t, cfg)
 		kill := func(ids []int64) {
 			time.Sleep(20 * time.Second)
 			for _, id := range ids {
@@ -79,14 +80,14 @@ func TestNoOutdatedBrokerBringsBackADeletedGroup(t *testing.T) {
 			}
 			time.Sleep(20 * time.Second)
 		}
-		require.NoError(t, consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("")}).Close())
+		require.NoError(t, rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler("")}).Close())
 		kill(tc.before)
 		require.NoError(t, c.Admin().DeleteGroup(t.Context(), "g"))
 		kill(tc.after)
 		if tc.slow != nil {
-			stop(t, c)
+			rig.Stop(t, c)
 			cfg.Logger = slog.New(slowStart{nodes: tc.slow, delay: 20 * time.Second})
-			c = run(t, cfg)
+			c = rig.Run(t, cfg)
 		} else {
 			require.NoError(t, c.Kill("b", 0))
 			require.NoError(t, c.Restart(t.Context(), "b", 0))

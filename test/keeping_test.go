@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // newKeepingRig is a retentionRig with KeepUnconsumed, a directory and a second topic U.
@@ -19,27 +20,22 @@ func newKeepingRig(t *testing.T, change ...func(*pocketmq.ClusterConfig)) *reten
 	}}, change...)...)
 }
 
-func withFailover(cfg *pocketmq.ClusterConfig) {
-	g := &cfg.Groups[0]
-	g.Slaves, g.Config.Failover, g.Config.Replication = 2, true, pocketmq.SyncReplication
-}
-
 // outlastRetention waits until retention has deleted everything that nothing keeps.
 func (r *retentionRig) outlastRetention() {
 	r.noise(20)
-	time.Sleep(3 * pastRetention)
+	time.Sleep(3 * rig.PastRetention)
 }
 
 // runFor runs a consumer of group g that finishes everything.
 func (r *retentionRig) runFor(d time.Duration, topics ...string) {
-	var in inbox
-	c := consumer(r.t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all(topics...), Handler: in.handler("c")})
+	var in rig.Inbox
+	c := rig.Consumer(r.t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All(topics...), Handler: in.Handler("c")})
 	time.Sleep(d)
 	require.NoError(r.t, c.Close())
 }
 
 func (r *retentionRig) receive(topic string) []string {
-	return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all(topic)})
+	return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All(topic)})
 }
 
 func TestAShortVisitToOneTopicKeepsTheBacklogOfAnother(t *testing.T) {
@@ -49,8 +45,8 @@ func TestAShortVisitToOneTopicKeepsTheBacklogOfAnother(t *testing.T) {
 		then   func(*retentionRig)
 	}{
 		"running": {func(*pocketmq.ClusterConfig) {}, func(*retentionRig) {}},
-		"crash":   {func(*pocketmq.ClusterConfig) {}, func(r *retentionRig) { crashAndRestart(r.t, r.c) }},
-		"failover": {withFailover, func(r *retentionRig) {
+		"crash":   {func(*pocketmq.ClusterConfig) {}, func(r *retentionRig) { rig.CrashAndRestart(r.t, r.c) }},
+		"failover": {rig.WithFailover, func(r *retentionRig) {
 			require.NoError(r.t, r.c.Kill("broker-a", r.c.Master("broker-a").ID()))
 			time.Sleep(time.Minute)
 		}},
@@ -65,7 +61,7 @@ func TestAShortVisitToOneTopicKeepsTheBacklogOfAnother(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t, tc.change)
 				r.runFor(time.Second, "T", "U")
 				r.send("U", 0, 20, 1)
@@ -73,7 +69,7 @@ func TestAShortVisitToOneTopicKeepsTheBacklogOfAnother(t *testing.T) {
 				tc.then(r)
 				r.outlastRetention()
 				assert.Less(t, r.stored("noise"), int64(10), "of 40")
-				assert.ElementsMatch(t, numbers(20), r.receive("U"))
+				assert.ElementsMatch(t, rig.Numbers(20), r.receive("U"))
 				assert.Empty(t, r.lost())
 			})
 		})
@@ -81,7 +77,7 @@ func TestAShortVisitToOneTopicKeepsTheBacklogOfAnother(t *testing.T) {
 }
 
 func TestAGroupThatRunsWithoutATopicReleasesItWithAReport(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		r.runFor(time.Second, "T", "U")
 		r.send("U", 0, 20, 1)
@@ -89,7 +85,7 @@ func TestAGroupThatRunsWithoutATopicReleasesItWithAReport(t *testing.T) {
 		r.outlastRetention()
 		require.EqualValues(t, 20, r.stored("U"), "the group has run for less than the retention time")
 
-		crashAndRestart(t, r.c)
+		rig.CrashAndRestart(t, r.c)
 		r.runFor(45*time.Second, "T")
 		r.outlastRetention()
 		assert.Zero(t, r.stored("U"))
@@ -104,14 +100,14 @@ func TestAGroupThatRunsWithoutATopicReleasesItWithAReport(t *testing.T) {
 func (r *retentionRig) pull(group, topic string) {
 	c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: group})
 	require.NoError(r.t, err)
-	res, err := c.Pull(r.t.Context(), queue(topic, "broker-a", 0), 0, 1)
+	res, err := c.Pull(r.t.Context(), rig.Queue(topic, "broker-a", 0), 0, 1)
 	require.NoError(r.t, err)
 	require.Len(r.t, res.Messages, 1)
 	require.NoError(r.t, c.Close())
 }
 
 func TestPullKeepsNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		r.send("U", 0, 20, 1)
 		r.pull("viewer", "U")
@@ -123,7 +119,7 @@ func TestPullKeepsNothing(t *testing.T) {
 }
 
 func TestPullRenewsASubscription(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		r.runFor(time.Second, "T", "U")
 		r.send("U", 0, 20, 1)
@@ -137,7 +133,7 @@ func TestPullRenewsASubscription(t *testing.T) {
 }
 
 func TestReadingATopicAgainRestartsTheTimeWithoutIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		for range 3 {
 			r.runFor(time.Second, "T", "U")
@@ -145,7 +141,7 @@ func TestReadingATopicAgainRestartsTheTimeWithoutIt(t *testing.T) {
 		}
 		r.send("U", 0, 20, 1)
 		r.outlastRetention()
-		assert.ElementsMatch(t, numbers(20), r.receive("U"))
+		assert.ElementsMatch(t, rig.Numbers(20), r.receive("U"))
 	})
 }
 
@@ -153,11 +149,11 @@ func TestAnAssignmentKeepsItsTopic(t *testing.T) {
 	t.Parallel()
 	for name, assign := range map[string]func(*retentionRig){
 		"with a commit in another queue": func(r *retentionRig) {
-			_, err := r.p.SendTo(r.t.Context(), queue("U", "broker-a", 0), text("U", "first"))
+			_, err := r.p.SendTo(r.t.Context(), rig.Queue("U", "broker-a", 0), rig.Text("U", "first"))
 			require.NoError(r.t, err)
 			c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
 			require.NoError(r.t, err)
-			require.NoError(r.t, c.Assign(r.t.Context(), queue("U", "broker-a", 0), queue("U", "broker-a", 1)))
+			require.NoError(r.t, c.Assign(r.t.Context(), rig.Queue("U", "broker-a", 0), rig.Queue("U", "broker-a", 1)))
 			_, err = c.Poll(r.t.Context())
 			require.NoError(r.t, err)
 			require.NoError(r.t, c.Commit(r.t.Context()))
@@ -166,7 +162,7 @@ func TestAnAssignmentKeepsItsTopic(t *testing.T) {
 		"without a poll": func(r *retentionRig) {
 			c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: "g", ManualCommit: true})
 			require.NoError(r.t, err)
-			require.NoError(r.t, c.Assign(r.t.Context(), queue("U", "broker-a", 1)))
+			require.NoError(r.t, c.Assign(r.t.Context(), rig.Queue("U", "broker-a", 1)))
 			require.NoError(r.t, c.Close())
 		},
 		"by a client that only pulls": func(r *retentionRig) {
@@ -176,19 +172,19 @@ func TestAnAssignmentKeepsItsTopic(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["U"] = 2 })
 				require.NoError(t, r.c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
 				require.NoError(t, r.c.SlowDisk("broker-a", 0, 10*time.Millisecond)) // a save in the background would come too late
 				assign(r)
-				crashAndRestart(t, r.c)
-				for _, body := range numbers(20) {
-					_, err := r.p.SendTo(t.Context(), queue("U", "broker-a", 1), text("U", "%s", body))
+				rig.CrashAndRestart(t, r.c)
+				for _, body := range rig.Numbers(20) {
+					_, err := r.p.SendTo(t.Context(), rig.Queue("U", "broker-a", 1), rig.Text("U", "%s", body))
 					require.NoError(t, err)
 					r.noise(1)
 				}
 				r.outlastRetention()
-				assert.ElementsMatch(t, numbers(20), r.receive("U"))
+				assert.ElementsMatch(t, rig.Numbers(20), r.receive("U"))
 			})
 		})
 	}
@@ -198,14 +194,14 @@ func TestAnAssignmentKeepsItsTopic(t *testing.T) {
 func consumersOf(topic string) map[string]func(*retentionRig) []string {
 	push := func(pop bool) func(*retentionRig) []string {
 		return func(r *retentionRig) []string {
-			return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all(topic), Pop: pop})
+			return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All(topic), Pop: pop})
 		}
 	}
 	assigned := func(r *retentionRig) (bodies []string) {
 		c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
 		require.NoError(r.t, err)
 		defer func() { require.NoError(r.t, c.Close()) }()
-		require.NoError(r.t, c.Assign(r.t.Context(), queue(topic, "broker-a", 0)))
+		require.NoError(r.t, c.Assign(r.t.Context(), rig.Queue(topic, "broker-a", 0)))
 		ctx, cancel := context.WithTimeout(r.t.Context(), 2*time.Second)
 		defer cancel()
 		for m, err := range c.Messages(ctx) {
@@ -222,25 +218,25 @@ func TestAConsumerThatStartsBeforeItsTopicKeepsIt(t *testing.T) {
 	t.Parallel()
 	consumers := consumersOf("late")
 	consumers["from the end"] = func(r *retentionRig) []string {
-		return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("late"), From: pocketmq.FromEnd})
+		return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("late"), From: pocketmq.FromEnd})
 	}
 	for name, consume := range consumers {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t)
 				require.Empty(t, consume(r))
-				crashAndRestart(t, r.c)
+				rig.CrashAndRestart(t, r.c)
 				require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "late", ReadQueues: 1}))
 				r.send("late", 0, 20, 1)
 				r.outlastRetention()
-				assert.ElementsMatch(t, numbers(20), consume(r))
+				assert.ElementsMatch(t, rig.Numbers(20), consume(r))
 			})
 		})
 	}
 }
 
 func TestAnAddedBrokerGroupKeepsASubscriptionWithoutTheOthers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var cfg pocketmq.ClusterConfig
 		r := newKeepingRig(t, func(c *pocketmq.ClusterConfig) { cfg = *c })
 		r.runFor(time.Second, "T", "U")
@@ -248,37 +244,37 @@ func TestAnAddedBrokerGroupKeepsASubscriptionWithoutTheOthers(t *testing.T) {
 		added := pocketmq.BrokerGroup{Name: "broker-b", Config: cfg.Groups[0].Config}
 		require.NoError(t, r.c.AddGroup(t.Context(), added))
 		time.Sleep(10 * time.Second)
-		stop(t, r.c)
+		rig.Stop(t, r.c)
 
 		cfg.Groups = []pocketmq.BrokerGroup{added}
-		r.c = run(t, cfg)
-		r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+		r.c = rig.Run(t, cfg)
+		r.p = rig.Producer(t, r.c, pocketmq.ProducerConfig{})
 		r.send("U", 0, 20, 1)
 		r.outlastRetention()
-		assert.ElementsMatch(t, numbers(20), r.receive("U"))
+		assert.ElementsMatch(t, rig.Numbers(20), r.receive("U"))
 	})
 }
 
 func TestABackupHasTheSubscriptions(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var cfg pocketmq.ClusterConfig
 		r := newKeepingRig(t, func(c *pocketmq.ClusterConfig) { cfg = *c })
 		r.runFor(time.Second, "T", "U")
 		r.receive("T")
 		cfg.Dir = t.TempDir()
 		require.NoError(t, r.c.Backup(t.Context(), cfg.Dir))
-		stop(t, r.c)
+		rig.Stop(t, r.c)
 
-		r.c = run(t, cfg)
-		r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+		r.c = rig.Run(t, cfg)
+		r.p = rig.Producer(t, r.c, pocketmq.ProducerConfig{})
 		r.send("U", 0, 20, 1)
 		r.outlastRetention()
-		assert.ElementsMatch(t, numbers(20), r.receive("U"))
+		assert.ElementsMatch(t, rig.Numbers(20), r.receive("U"))
 	})
 }
 
 func TestQueuesWithAKeptBacklogCannotBeRemoved(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["U"] = 2 })
 		r.runFor(time.Second, "T", "U")
 		r.receive("T")
@@ -291,7 +287,7 @@ func TestAQueueWithoutAnOffsetSkipsNothingOfItsSubscription(t *testing.T) {
 	t.Parallel()
 	for name, consume := range consumersOf("U") {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t)
 				r.send("U", 100, 102, 5)
 				r.outlastRetention() // the queue no longer starts at 0
@@ -302,7 +298,7 @@ func TestAQueueWithoutAnOffsetSkipsNothingOfItsSubscription(t *testing.T) {
 				require.NoError(t, err)
 				r.send("U", 0, 5, 0)
 				time.Sleep(time.Second)
-				assert.ElementsMatch(t, numbers(5), consume(r))
+				assert.ElementsMatch(t, rig.Numbers(5), consume(r))
 			})
 		})
 	}

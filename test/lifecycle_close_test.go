@@ -15,19 +15,20 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestProducerShutdownLetsASendInFlightEnd(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 500 * time.Millisecond})
 		ctx := t.Context()
 		sends := map[string]func() error{
-			"Send":   func() error { _, err := p.Send(ctx, text("T", "one")); return err },
-			"SendTo": func() error { _, err := p.SendTo(ctx, queue("T", "broker-a", 0), text("T", "to")); return err },
+			"Send":   func() error { _, err := p.Send(ctx, rig.Text("T", "one")); return err },
+			"SendTo": func() error { _, err := p.SendTo(ctx, rig.Queue("T", "broker-a", 0), rig.Text("T", "to")); return err },
 			"SendBatch": func() error {
-				_, err := p.SendBatch(ctx, []*pocketmq.Message{text("T", "a"), text("T", "b")})
+				_, err := p.SendBatch(ctx, []*pocketmq.Message{rig.Text("T", "a"), rig.Text("T", "b")})
 				return err
 			},
 		}
@@ -40,7 +41,7 @@ func TestProducerShutdownLetsASendInFlightEnd(t *testing.T) {
 		refused := make(chan error, 1)
 		go func() {
 			time.Sleep(100 * time.Millisecond)
-			_, err := p.Send(ctx, text("T", "late"))
+			_, err := p.Send(ctx, rig.Text("T", "late"))
 			refused <- err
 		}()
 		limited, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -49,19 +50,19 @@ func TestProducerShutdownLetsASendInFlightEnd(t *testing.T) {
 		assert.Equal(t, 500*time.Millisecond, time.Since(begin), "as long as the sends take")
 		running.Wait()
 		assert.ErrorIs(t, <-refused, pocketmq.ErrClosed, "new sends are refused at once")
-		assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), 4)
+		assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), 4)
 		assert.Zero(t, p.Status().InFlight)
 	})
 }
 
 func TestProducerShutdownWaitsForASendNoLongerThanItsContext(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Drop: true})
 		sent := make(chan error, 1)
 		go func() {
-			_, err := p.Send(context.Background(), text("T", "x"))
+			_, err := p.Send(context.Background(), rig.Text("T", "x"))
 			sent <- err
 		}()
 		synctest.Wait()
@@ -78,9 +79,9 @@ func TestProducerShutdownWaitsForASendNoLongerThanItsContext(t *testing.T) {
 // release is called.
 func blockedCallback(t *testing.T, c *pocketmq.Cluster) (p *pocketmq.Producer, release func()) {
 	t.Helper()
-	p = producer(t, c, pocketmq.ProducerConfig{})
+	p = rig.Producer(t, c, pocketmq.ProducerConfig{})
 	block := make(chan struct{})
-	require.NoError(t, p.SendAsync(t.Context(), text("T", "x"), func(*pocketmq.SendResult, error) { <-block }))
+	require.NoError(t, p.SendAsync(t.Context(), rig.Text("T", "x"), func(*pocketmq.SendResult, error) { <-block }))
 	synctest.Wait()
 	return p, func() {
 		close(block)
@@ -103,8 +104,8 @@ func within(t *testing.T, d time.Duration, what string, f func() error) error {
 }
 
 func TestProducerCloseCutsAShutdownShort(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		require.NoError(t, err)
 		p, release := blockedCallback(t, c)
 		shut := make(chan error, 1)
@@ -118,17 +119,17 @@ func TestProducerCloseCutsAShutdownShort(t *testing.T) {
 		release()
 		<-shut
 		assert.NoError(t, p.Close(), "nil once the callback has returned")
-		check(t, c)
+		rig.Check(t, c)
 		assert.NoError(t, c.Close())
 	})
 }
 
 func TestCloseIsNilOnceABlockedCallbackHasReturned(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		require.NoError(t, err)
 		p, release := blockedCallback(t, c)
-		check(t, c)
+		rig.Check(t, c)
 		assert.ErrorIs(t, c.Close(), pocketmq.ErrHandlersRunning)
 		assert.ErrorIs(t, c.Close(), pocketmq.ErrHandlersRunning, "it still runs")
 		release()
@@ -138,14 +139,14 @@ func TestCloseIsNilOnceABlockedCallbackHasReturned(t *testing.T) {
 }
 
 func TestConsumerCloseCutsAShutdownShort(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "x"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		for i := range 200 {
-			co := consumer(t, c, pocketmq.ConsumerConfig{
-				Group: fmt.Sprint("g", i), Subscriptions: all("T"), From: pocketmq.FromFirstOffset,
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: fmt.Sprint("g", i), Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset,
 				Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error {
 					<-ctx.Done()
 					return ctx.Err()
@@ -177,7 +178,7 @@ func TestConsumerCloseCutsAShutdownShort(t *testing.T) {
 }
 
 func TestSnapshotsWorkBeforeStartAndAfterAnEarlyClose(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		net := pocketmq.InMemory()
 		unreachable := []string{"127.1.0.200:9876"}
 		ctx := t.Context()
@@ -193,13 +194,13 @@ func TestSnapshotsWorkBeforeStartAndAfterAnEarlyClose(t *testing.T) {
 					_ = fmt.Sprint(p.ClientID(), p.Status())
 					_, err := p.Queues(ctx, "T")
 					assert.Error(t, err)
-					_, err = p.Send(ctx, text("T", "x"))
+					_, err = p.Send(ctx, rig.Text("T", "x"))
 					assert.Error(t, err)
 				}}
 			},
 			"consumer": func() thing {
 				co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-					Group: "g", NameServers: unreachable, Transport: net, Subscriptions: all("T"),
+					Group: "g", NameServers: unreachable, Transport: net, Subscriptions: rig.All("T"),
 					Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 				})
 				require.NoError(t, err)
@@ -287,15 +288,15 @@ func TestSnapshotsWorkBeforeStartAndAfterAnEarlyClose(t *testing.T) {
 }
 
 func TestAHeartbeatAtTheInstantOfCloseLeavesNoMember(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		b := c.Broker("broker-a", 0)
 		const consumers = 8
-		for i := range rounds(100) {
+		for i := range rig.Rounds(100) {
 			start := time.Now()
 			var closed sync.WaitGroup
 			for j := range consumers {
-				co := consumer(t, c, pocketmq.ConsumerConfig{Group: fmt.Sprintf("g%d-%d", i, j), Subscriptions: all("T"), Handler: (&inbox{}).handler("")})
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: fmt.Sprintf("g%d-%d", i, j), Subscriptions: rig.All("T"), Handler: (&rig.Inbox{}).Handler("")})
 				closed.Go(func() {
 					time.Sleep(time.Until(start.Add(30 * time.Second))) // its heartbeat tick
 					for range (i + j) % 16 {
@@ -315,10 +316,10 @@ func TestAHeartbeatAtTheInstantOfCloseLeavesNoMember(t *testing.T) {
 }
 
 func TestAHeartbeatThatRacesWithTheEndOfItsSessionLeavesNoMember(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		b := c.Broker("broker-a", 0)
-		for i := range rounds(1000) {
+		for i := range rig.Rounds(1000) {
 			group := fmt.Sprint("g", i)
 			conn, err := c.Transport().DialBroker(t.Context(), protocol.Dial{Node: fmt.Sprint("c", i), Addr: b.Addr()})
 			require.NoError(t, err)
@@ -347,12 +348,12 @@ func TestAHeartbeatThatRacesWithTheEndOfItsSessionLeavesNoMember(t *testing.T) {
 }
 
 func TestARegistrationThatRacesWithTheEndOfItsSessionLeavesNoRoute(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		ns := c.NameServer(0)
 		real := ns.Status().Brokers
 		require.Len(t, real, 1)
-		for i := range rounds(1000) {
+		for i := range rig.Rounds(1000) {
 			name := fmt.Sprint("ghost-", i)
 			conn, err := c.Transport().DialNameServer(t.Context(), protocol.Dial{Node: name, Addr: ns.Addr()})
 			require.NoError(t, err)
@@ -389,12 +390,12 @@ func TestARegistrationThatRacesWithTheEndOfItsSessionLeavesNoRoute(t *testing.T)
 }
 
 func TestAClientThatDidNotStartIsNil(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		require.NoError(t, err)
-		handler := (&inbox{}).handler("")
-		producer(t, c, pocketmq.ProducerConfig{Group: "g", InstanceName: "one"})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "other", Subscriptions: all("T"), Handler: handler})
+		handler := (&rig.Inbox{}).Handler("")
+		rig.Producer(t, c, pocketmq.ProducerConfig{Group: "g", InstanceName: "one"})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", InstanceName: "other", Subscriptions: rig.All("T"), Handler: handler})
 		cancelled, cancel := context.WithCancel(t.Context())
 		cancel()
 		fails := func(what string, ctx context.Context, pc pocketmq.ProducerConfig, cc pocketmq.ConsumerConfig, want error) {
@@ -411,10 +412,10 @@ func TestAClientThatDidNotStartIsNil(t *testing.T) {
 		fails("bad config", t.Context(), pocketmq.ProducerConfig{Group: "a b"}, pocketmq.ConsumerConfig{Group: "a b"}, pocketmq.ErrInvalidConfig)
 		fails("cancelled", cancelled, pocketmq.ProducerConfig{}, good, context.Canceled)
 		fails("duplicate", t.Context(), pocketmq.ProducerConfig{Group: "g", InstanceName: "one"}, pocketmq.ConsumerConfig{Group: "g", InstanceName: "other"}, pocketmq.ErrDuplicateClient)
-		co, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: "h", NameServers: []string{"127.1.0.200:9876"}, Subscriptions: all("T"), Handler: handler})
+		co, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{Group: "h", NameServers: []string{"127.1.0.200:9876"}, Subscriptions: rig.All("T"), Handler: handler})
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		assert.Nil(t, co, "unreachable")
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Close())
 		fails("closed", t.Context(), pocketmq.ProducerConfig{}, good, pocketmq.ErrClosed)
 	})

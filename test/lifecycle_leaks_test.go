@@ -28,6 +28,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // These tests look at the whole process: none of them is parallel, so no other test runs meanwhile.
@@ -123,24 +124,24 @@ func liveOnce(t testing.TB, dir string, transport pocketmq.Transport) clusterLif
 	ctx := context.Background()
 	var life clusterLife
 	begin := time.Now()
-	c, err := startCluster(ctx, t, pocketmq.ClusterConfig{Dir: dir, Transport: transport, Topics: map[string]int{"T": 1}})
+	c, err := rig.StartCluster(ctx, t, pocketmq.ClusterConfig{Dir: dir, Transport: transport, Topics: map[string]int{"T": 1}})
 	require.NoError(t, err)
 	life.ready = time.Since(begin)
 
 	consumed := make(chan time.Duration, 1)
-	consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
 		consumed <- time.Since(begin)
 		return nil
 	}})
-	p := producer(t, c, pocketmq.ProducerConfig{})
-	_, err = p.Send(ctx, text("T", "first"))
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+	_, err = p.Send(ctx, rig.Text("T", "first"))
 	require.NoError(t, err)
 	select {
 	case life.consumed = <-consumed:
 	case <-time.After(10 * time.Second):
 		t.Fatal("the first message was not consumed within 10 s")
 	}
-	check(t, c)
+	rig.Check(t, c)
 
 	begin = time.Now()
 	require.NoError(t, c.Close())
@@ -175,7 +176,7 @@ func TestTwoHundredClustersLeaveNothing(t *testing.T) {
 		real      bool
 		transport func() pocketmq.Transport
 		n         int
-	}{{"throwaway", false, nil, rounds(120)}, {"real directory", true, nil, rounds(40)}, {"ephemeral over TCP", false, overTCP, rounds(40)}}
+	}{{"throwaway", false, nil, rig.Rounds(120)}, {"real directory", true, nil, rig.Rounds(40)}, {"ephemeral over TCP", false, overTCP, rig.Rounds(40)}}
 	for _, kind := range kinds {
 		lives := make([]clusterLife, kind.n)
 		for i := range lives {
@@ -236,33 +237,33 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 			net := pocketmq.InMemory()
 			const addr = "127.1.0.200:9876"
 			co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-				Group: "g", Subscriptions: all("T"), NameServers: []string{addr}, Transport: net,
+				Group: "g", Subscriptions: rig.All("T"), NameServers: []string{addr}, Transport: net,
 				Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 			})
 			require.NoError(t, err)
 			return failedStart{
 				start: func() error { return co.Start(ctx) }, wants: pocketmq.ErrUnreachable, says: addr, close: co.Close,
 				mend: func() {
-					run(t, pocketmq.ClusterConfig{Transport: net, NameServerAddrs: []string{addr}, Topics: map[string]int{"T": 1}})
+					rig.Run(t, pocketmq.ClusterConfig{Transport: net, NameServerAddrs: []string{addr}, Topics: map[string]int{"T": 1}})
 				},
 			}
 		},
 		"name server on an address in use": func(t *testing.T) failedStart {
-			other := run(t, pocketmq.ClusterConfig{})
+			other := rig.Run(t, pocketmq.ClusterConfig{})
 			addr := other.NameServerAddrs()[0]
 			s, err := pocketmq.NewNameServer(pocketmq.NameServerConfig{Name: "late", Addr: addr, Transport: other.Transport()})
 			require.NoError(t, err)
 			return failedStart{start: func() error { return s.Start(ctx) }, says: addr, close: s.Close, mend: func() { require.NoError(t, other.Close()) }}
 		},
 		"name server on a port in use": func(t *testing.T) failedStart {
-			other := run(t, pocketmq.ClusterConfig{Transport: overTCP()})
+			other := rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP()})
 			addr := other.NameServerAddrs()[0]
 			s, err := pocketmq.NewNameServer(pocketmq.NameServerConfig{Name: "late", Addr: addr, Transport: overTCP()})
 			require.NoError(t, err)
 			return failedStart{start: func() error { return s.Start(ctx) }, says: addr, close: s.Close, mend: func() { require.NoError(t, other.Close()) }}
 		},
 		"broker on a port in use": func(t *testing.T) failedStart {
-			other := run(t, pocketmq.ClusterConfig{Transport: overTCP()})
+			other := rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP()})
 			addr := other.Broker("broker-a", 0).Addr()
 			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
 				Name: "late", Addr: addr, Dir: filepath.Join(t.TempDir(), "late"), NameServers: other.NameServerAddrs(), Transport: overTCP(),
@@ -274,18 +275,18 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 			}
 		},
 		"consumer without a name server over TCP": func(t *testing.T) failedStart {
-			gone := run(t, pocketmq.ClusterConfig{Transport: overTCP()})
+			gone := rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP()})
 			addr := gone.NameServerAddrs()[0]
 			require.NoError(t, gone.Close())
 			co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-				Group: "g", Subscriptions: all("T"), NameServers: []string{addr}, Transport: overTCP(),
+				Group: "g", Subscriptions: rig.All("T"), NameServers: []string{addr}, Transport: overTCP(),
 				Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 			})
 			require.NoError(t, err)
 			return failedStart{
 				start: func() error { return co.Start(ctx) }, wants: pocketmq.ErrUnreachable, says: addr, close: co.Close,
 				mend: func() {
-					run(t, pocketmq.ClusterConfig{Transport: overTCP(), NameServerAddrs: []string{addr}, Topics: map[string]int{"T": 1}})
+					rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP(), NameServerAddrs: []string{addr}, Topics: map[string]int{"T": 1}})
 				},
 			}
 		},
@@ -293,7 +294,7 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 			return clusterStart(t, pocketmq.ClusterConfig{Transport: pocketmq.TCPWith(pocketmq.TCPConfig{Host: "127.0.0.1", TLS: 9})}, "TLSMode(9)", nil)
 		},
 		"broker on an address in use": func(t *testing.T) failedStart {
-			other := run(t, pocketmq.ClusterConfig{})
+			other := rig.Run(t, pocketmq.ClusterConfig{})
 			addr := other.Broker("broker-a", 0).Addr()
 			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
 				Name: "late", Addr: addr, Dir: filepath.Join(t.TempDir(), "late"), NameServers: other.NameServerAddrs(), Transport: other.Transport(),
@@ -305,7 +306,7 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 			}
 		},
 		"broker on a directory in use": func(t *testing.T) failedStart {
-			other := run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
+			other := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
 			dir := other.Broker("broker-a", 0).Dir()
 			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
 				Name: "broker-a", Dir: dir, NameServers: other.NameServerAddrs(), Transport: other.Transport(),
@@ -317,7 +318,7 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 			}
 		},
 		"broker whose directory is a file": func(t *testing.T) failedStart {
-			c := run(t, pocketmq.ClusterConfig{})
+			c := rig.Run(t, pocketmq.ClusterConfig{})
 			dir := filepath.Join(t.TempDir(), "file")
 			require.NoError(t, os.WriteFile(dir, []byte("x"), 0o600))
 			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Name: "late", Dir: dir, NameServers: c.NameServerAddrs(), Transport: c.Transport()})
@@ -329,7 +330,7 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 		},
 		"broker with broken state files": func(t *testing.T) failedStart {
 			dir := t.TempDir()
-			c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+			c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
 			require.NoError(t, c.Close())
 			config := filepath.Join(dir, "broker-a-0", "config")
 			kept := filepath.Join(t.TempDir(), "config")
@@ -340,7 +341,7 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 			for _, f := range append(files, filepath.Join(config, "topics.json.bak")) {
 				require.NoError(t, os.WriteFile(f, []byte(`{"dataVersion":`), 0o600))
 			}
-			ns := run(t, pocketmq.ClusterConfig{})
+			ns := rig.Run(t, pocketmq.ClusterConfig{})
 			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
 				Name: "broker-a", Dir: filepath.Join(dir, "broker-a-0"), NameServers: ns.NameServerAddrs(), Transport: ns.Transport(),
 			})
@@ -362,11 +363,11 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 		},
 		"cluster of which one directory is in use": func(t *testing.T) failedStart {
 			dir := t.TempDir()
-			other := run(t, pocketmq.ClusterConfig{Groups: groups("b"), Dir: dir})
+			other := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("b"), Dir: dir})
 			return clusterStart(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c"), Dir: dir}, filepath.Join(dir, "b-0"), func() { require.NoError(t, other.Close()) })
 		},
 		"cluster on an address in use": func(t *testing.T) failedStart {
-			other := run(t, pocketmq.ClusterConfig{})
+			other := rig.Run(t, pocketmq.ClusterConfig{})
 			addr := other.NameServerAddrs()[0]
 			return clusterStart(t, pocketmq.ClusterConfig{
 				NameServers: 2, NameServerAddrs: []string{"127.1.0.201:9876", addr}, Transport: other.Transport(),
@@ -387,7 +388,7 @@ func TestFailedStartsLeaveNothing(t *testing.T) {
 			}
 			try() // one-time allocations are no leak
 			before := footprintNow(t)
-			for range rounds(100) {
+			for range rig.Rounds(100) {
 				try()
 			}
 			assertNothingLeft(t, before, name)
@@ -407,12 +408,12 @@ func clusterStart(t *testing.T, cfg pocketmq.ClusterConfig, says string, mend fu
 	var c *pocketmq.Cluster
 	return failedStart{
 		start: func() (err error) {
-			c, err = startCluster(context.Background(), t, cfg)
+			c, err = rig.StartCluster(context.Background(), t, cfg)
 			return err
 		},
 		says: says, mend: mend,
 		close: func() error {
-			check(t, c)
+			rig.Check(t, c)
 			return c.Close()
 		},
 	}
@@ -420,7 +421,7 @@ func clusterStart(t *testing.T, cfg pocketmq.ClusterConfig, says string, mend fu
 
 func TestCloseAfterAFailedStartIsSafe(t *testing.T) {
 	cfg := pocketmq.ConsumerConfig{
-		Group: "g", Subscriptions: all("T"), NameServers: []string{"127.1.0.200:9876"}, Transport: pocketmq.InMemory(),
+		Group: "g", Subscriptions: rig.All("T"), NameServers: []string{"127.1.0.200:9876"}, Transport: pocketmq.InMemory(),
 		Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 	}
 	co, err := pocketmq.NewConsumer(cfg)
@@ -438,7 +439,7 @@ func TestAStartWithACancelledContextLeavesNothing(t *testing.T) {
 	before := footprintNow(t)
 	overBoth(t, func(t *testing.T, transport func() pocketmq.Transport) {
 		for range 100 {
-			_, err := startCluster(ctx, t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b"), Transport: transport()})
+			_, err := rig.StartCluster(ctx, t, pocketmq.ClusterConfig{NameServers: 2, Groups: groups("a", "b"), Transport: transport()})
 			require.ErrorIs(t, err, context.Canceled)
 		}
 	})
@@ -460,7 +461,7 @@ func TestUseWhileItCloses(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(closers)) {
 		t.Run(name, func(t *testing.T) {
-			for i := range testenv.Size(2, rounds(25)) {
+			for i := range testenv.Size(2, rig.Rounds(25)) {
 				over := pocketmq.Transport(pocketmq.InMemory())
 				if i%2 == 1 {
 					over = overTCP()
@@ -476,30 +477,30 @@ func TestUseWhileItCloses(t *testing.T) {
 // report the close.
 func useWhileItCloses(t *testing.T, over pocketmq.Transport, closeIt func(*pocketmq.Cluster, *pocketmq.Producer, *pocketmq.Consumer) error) {
 	t.Helper()
-	c, err := startCluster(context.Background(), t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
+	c, err := rig.StartCluster(context.Background(), t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
 	require.NoError(t, err)
-	p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 8})
-	co := consumer(t, c, pocketmq.ConsumerConfig{
-		Group: "g", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 8})
+	co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+		Group: "g", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 	})
 	var accepted, called, sent atomic.Int64
 	ctx := context.Background()
 	done := func(*pocketmq.SendResult, error) { called.Add(1) }
 	uses := []func() error{
-		func() error { _, err := p.Send(ctx, text("T", "send")); return err },
+		func() error { _, err := p.Send(ctx, rig.Text("T", "send")); return err },
 		func() error {
-			err := p.SendAsync(ctx, text("T", "async"), done)
+			err := p.SendAsync(ctx, rig.Text("T", "async"), done)
 			if err == nil {
 				accepted.Add(1)
 			}
 			return err
 		},
-		func() error { return p.SendOneway(ctx, text("T", "oneway")) },
+		func() error { return p.SendOneway(ctx, rig.Text("T", "oneway")) },
 		func() error {
-			_, err := p.SendBatch(ctx, []*pocketmq.Message{text("T", "batch"), text("T", "batch")})
+			_, err := p.SendBatch(ctx, []*pocketmq.Message{rig.Text("T", "batch"), rig.Text("T", "batch")})
 			return err
 		},
-		func() error { _, err := p.SendTo(ctx, queue("T", "broker-a", 1), text("T", "to")); return err },
+		func() error { _, err := p.SendTo(ctx, rig.Queue("T", "broker-a", 1), rig.Text("T", "to")); return err },
 		func() error { _, err := p.Queues(ctx, "T"); return err },
 		func() error {
 			co.Assignment()
@@ -513,7 +514,7 @@ func useWhileItCloses(t *testing.T, over pocketmq.Transport, closeIt func(*pocke
 			if errors.Is(err, pocketmq.ErrClosed) {
 				return err
 			}
-			_, err = p.Send(ctx, text("T", "send"))
+			_, err = p.Send(ctx, rig.Text("T", "send"))
 			return err
 		},
 	}
@@ -596,9 +597,9 @@ func TestHostProcess(t *testing.T) {
 	if os.Getenv(childEnv+"_OVER") == "TCP" {
 		over = overTCP()
 	}
-	c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: dir, Transport: over, Topics: map[string]int{"T": 1}})
+	c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Dir: dir, Transport: over, Topics: map[string]int{"T": 1}})
 	require.NoError(t, err)
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	if over != nil { // an untrusted client's bytes cause no output
 		conn, err := net.Dial("tcp", c.NameServerAddrs()[0])
 		require.NoError(t, err)
@@ -608,7 +609,7 @@ func TestHostProcess(t *testing.T) {
 		require.NoError(t, conn.Close())
 	}
 	for range 10 {
-		_, err := p.Send(t.Context(), text("T", "stored"))
+		_, err := p.Send(t.Context(), rig.Text("T", "stored"))
 		require.NoError(t, err)
 	}
 	fmt.Println("host: the cluster runs")
@@ -650,7 +651,7 @@ func lostQueues(t *testing.T, over pocketmq.Transport, orderly bool) {
 	ownTemp(t)
 	var events = make(chan pocketmq.Rebalanced, 1000)
 	var lines lineCounter
-	c := run(t, pocketmq.ClusterConfig{
+	c := rig.Run(t, pocketmq.ClusterConfig{
 		Transport: over, Topics: map[string]int{"T": 10}, Timings: pocketmq.DefaultTimings(),
 		Logger: slog.New(slog.NewTextHandler(&lines, nil)),
 		OnEvent: func(e pocketmq.Event) {
@@ -659,8 +660,8 @@ func lostQueues(t *testing.T, over pocketmq.Transport, orderly bool) {
 			}
 		},
 	})
-	cfg := pocketmq.ConsumerConfig{Group: "g", Orderly: orderly, Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }}
-	a := consumer(t, c, cfg)
+	cfg := pocketmq.ConsumerConfig{Group: "g", Orderly: orderly, Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }}
+	a := rig.Consumer(t, c, cfg)
 	holds := func(n int) {
 		t.Helper()
 		for timeout := time.After(10 * time.Second); len(a.Assignment()) != n; {
@@ -677,9 +678,9 @@ func lostQueues(t *testing.T, over pocketmq.Transport, orderly bool) {
 	require.Eventually(t, func() bool { return c.Broker("broker-a", 0).Status().HeldPulls == 11 }, time.Minute, time.Millisecond)
 	before := footprintNow(t)
 	lines.n.Store(0)
-	toggles := rounds(20)
+	toggles := rig.Rounds(20)
 	for range toggles {
-		b := consumer(t, c, cfg)
+		b := rig.Consumer(t, c, cfg)
 		holds(5)
 		require.NoError(t, b.Close())
 		holds(10)

@@ -15,23 +15,24 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestShutdownWaitsForRunningHandlers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 4 {
-			_, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "good %d", i))
+			_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "good %d", i))
 			require.NoError(t, err)
 		}
-		_, err := p.SendTo(t.Context(), queue("T", "broker-a", 1), text("T", "bad"))
+		_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 1), rig.Text("T", "bad"))
 		require.NoError(t, err)
-		var in inbox
+		var in rig.Inbox
 		cfg := pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset,
+			Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset,
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-				in.put("c", msgs)
+				in.Put("c", msgs)
 				time.Sleep(300 * time.Millisecond)
 				assert.NoError(t, ctx.Err(), "Shutdown does not cancel a handler that has time")
 				if string(msgs[0].Body) == "bad" {
@@ -41,7 +42,7 @@ func TestShutdownWaitsForRunningHandlers(t *testing.T) {
 			},
 		}
 		for range 5 {
-			co := consumer(t, c, cfg)
+			co := rig.Consumer(t, c, cfg)
 			begin := time.Now()
 			time.Sleep(100 * time.Millisecond)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -52,7 +53,7 @@ func TestShutdownWaitsForRunningHandlers(t *testing.T) {
 			time.Sleep(time.Hour) // the broker has put its copy of the bad one into the retry queue
 		}
 		n := make(map[string]int)
-		for _, body := range in.bodies() {
+		for _, body := range in.Bodies() {
 			n[body]++
 		}
 		assert.Equal(t, map[string]int{"good 0": 1, "good 1": 1, "good 2": 1, "good 3": 1, "bad": 5}, n,
@@ -61,18 +62,18 @@ func TestShutdownWaitsForRunningHandlers(t *testing.T) {
 }
 
 func TestShutdownThatIsTooShortReportsUnfinishedWork(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 4 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
-		var in inbox
+		var in rig.Inbox
 		cfg := pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Concurrency: 2,
+			Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Concurrency: 2,
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-				in.put("c", msgs)
+				in.Put("c", msgs)
 				select {
 				case <-time.After(300 * time.Millisecond):
 					return nil
@@ -81,7 +82,7 @@ func TestShutdownThatIsTooShortReportsUnfinishedWork(t *testing.T) {
 				}
 			},
 		}
-		co := consumer(t, c, cfg)
+		co := rig.Consumer(t, c, cfg)
 		synctest.Wait() // two handlers run
 		begin := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
@@ -94,26 +95,26 @@ func TestShutdownThatIsTooShortReportsUnfinishedWork(t *testing.T) {
 		synctest.Wait()
 		assert.NoError(t, co.Close(), "the handlers have returned meanwhile")
 
-		co = consumer(t, c, cfg)
+		co = rig.Consumer(t, c, cfg)
 		time.Sleep(time.Second)
-		assert.Equal(t, []string{"0", "0", "1", "1", "2", "3"}, in.bodies(), "unfinished ones are redelivered")
+		assert.Equal(t, []string{"0", "0", "1", "1", "2", "3"}, in.Bodies(), "unfinished ones are redelivered")
 		require.NoError(t, co.Shutdown(t.Context()))
 	})
 }
 
 // slowConsumer starts a consumer of two queues of "T" whose handler is busy for
 // a second with the one message that it has got, of queue 0.
-func slowConsumer(t *testing.T, c *pocketmq.Cluster, in *inbox) *pocketmq.Consumer {
+func slowConsumer(t *testing.T, c *pocketmq.Cluster, in *rig.Inbox) *pocketmq.Consumer {
 	t.Helper()
-	co := consumer(t, c, pocketmq.ConsumerConfig{
-		Group: "g", Subscriptions: all("T"),
+	co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+		Group: "g", Subscriptions: rig.All("T"),
 		Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-			in.put("c", msgs)
+			in.Put("c", msgs)
 			time.Sleep(time.Second)
 			return nil
 		},
 	})
-	_, err := producer(t, c, pocketmq.ProducerConfig{}).SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
+	_, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 	require.NoError(t, err)
 	synctest.Wait()
 	return co
@@ -142,11 +143,11 @@ func TestShutdownNamesTheOffsetsItCouldNotStore(t *testing.T) {
 			time.Second, []error{pocketmq.ErrUnreachable}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-				var in inbox
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+				var in rig.Inbox
 				co := slowConsumer(t, c, &in)
-				tc.fault(links(t, c), co.ClientID())
+				tc.fault(rig.Links(t, c), co.ClientID())
 				begin := time.Now()
 				ctx, cancel := tc.ctx(t.Context())
 				defer cancel()
@@ -162,22 +163,22 @@ func TestShutdownNamesTheOffsetsItCouldNotStore(t *testing.T) {
 				assert.NoError(t, co.Close())
 				assert.Equal(t, tc.takes, time.Since(begin), "nothing is left to close")
 
-				links(t, c).HealAll()
+				rig.Links(t, c).HealAll()
 				time.Sleep(3 * time.Minute) // the broker forgets the unresponsive member
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("next")})
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("next")})
 				synctest.Wait()
-				assert.Equal(t, []string{"x", "x"}, in.bodies(), "delivered again")
+				assert.Equal(t, []string{"x", "x"}, in.Bodies(), "delivered again")
 			})
 		})
 	}
 }
 
 func TestMessagesFinishedDuringShutdownAreCommitted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		co := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"),
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"),
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 				select {
 				case <-time.After(time.Duration(1+msgs[0].Queue.QueueID) * time.Second):
@@ -187,7 +188,7 @@ func TestMessagesFinishedDuringShutdownAreCommitted(t *testing.T) {
 			},
 		})
 		for id := range 2 {
-			_, err := p.SendTo(t.Context(), queue("T", "broker-a", id), text("T", "%d", id))
+			_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", id), rig.Text("T", "%d", id))
 			require.NoError(t, err)
 		}
 		synctest.Wait()
@@ -207,14 +208,14 @@ func TestMessagesFinishedDuringShutdownAreCommitted(t *testing.T) {
 }
 
 func TestShutdownEndsWithItsContextWhateverHandlersDo(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		release := make(chan struct{})
-		co := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), CloseTimeout: 2 * time.Second,
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), CloseTimeout: 2 * time.Second,
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { <-release; return nil },
 		})
-		_, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "x"))
+		_, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		synctest.Wait()
 		begin := time.Now()
@@ -233,9 +234,9 @@ func TestShutdownEndsWithItsContextWhateverHandlersDo(t *testing.T) {
 }
 
 func TestAShorterShutdownLeavesTheOtherItsTime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		var in inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		var in rig.Inbox
 		co := slowConsumer(t, c, &in)
 		begin := time.Now()
 		var long sync.WaitGroup
@@ -254,28 +255,28 @@ func TestAShorterShutdownLeavesTheOtherItsTime(t *testing.T) {
 }
 
 func TestCloseDoesNotFailForOffsetsItCouldNotStore(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+	rig.Bubble(t, func(t *testing.T) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 		require.NoError(t, err)
-		var in inbox
+		var in rig.Inbox
 		co := slowConsumer(t, c, &in)
-		links(t, c).Drop(co.ClientID(), "broker-a/0")
+		rig.Links(t, c).Drop(co.ClientID(), "broker-a/0")
 		begin := time.Now()
-		check(t, c)
+		rig.Check(t, c)
 		assert.NoError(t, c.Close())
 		assert.Equal(t, 4*time.Second, time.Since(begin), "the handler's second and three for the unresponsive broker")
 	})
 }
 
 func TestCloseOfAConsumerWithAStuckHandler(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		require.NoError(t, err)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		release := make(chan struct{})
 		var cancelled atomic.Bool
-		co := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"), CloseTimeout: 2 * time.Second,
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"), CloseTimeout: 2 * time.Second,
 			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error {
 				<-ctx.Done()
 				cancelled.Store(true)
@@ -283,7 +284,7 @@ func TestCloseOfAConsumerWithAStuckHandler(t *testing.T) {
 				return nil
 			},
 		})
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		synctest.Wait()
 		begin := time.Now()
@@ -291,7 +292,7 @@ func TestCloseOfAConsumerWithAStuckHandler(t *testing.T) {
 		assert.Equal(t, 2*time.Second, time.Since(begin))
 		assert.True(t, cancelled.Load(), "the handler's context was cancelled")
 		assert.ErrorIs(t, co.Close(), pocketmq.ErrHandlersRunning, "it still runs")
-		check(t, c)
+		rig.Check(t, c)
 		assert.ErrorIs(t, c.Close(), pocketmq.ErrHandlersRunning, "the cluster joins its clients' errors")
 		close(release)
 		synctest.Wait()
@@ -300,15 +301,15 @@ func TestCloseOfAConsumerWithAStuckHandler(t *testing.T) {
 }
 
 func TestMessageThatFailsAfterCloseStaysUnfinished(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for id := range 2 {
-			_, err := p.SendTo(t.Context(), queue("T", "broker-a", id), text("T", "%d", id))
+			_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", id), rig.Text("T", "%d", id))
 			require.NoError(t, err)
 		}
-		co := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"),
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"),
 			Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 				<-ctx.Done()
 				if string(msgs[0].Body) == "0" {
@@ -335,15 +336,15 @@ func TestCloseFromAHandlerDoesNotDeadlock(t *testing.T) {
 	t.Parallel()
 	for _, who := range []string{"consumer", "cluster"} {
 		t.Run(who, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 				require.NoError(t, err)
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				var co *pocketmq.Consumer
 				closed := make(chan error, 1)
 				acknowledged := make(chan struct{}) // an earlier Close would cancel the response
-				co = consumer(t, c, pocketmq.ConsumerConfig{
-					Group: "g", Subscriptions: all("T"), CloseTimeout: time.Second,
+				co = rig.Consumer(t, c, pocketmq.ConsumerConfig{
+					Group: "g", Subscriptions: rig.All("T"), CloseTimeout: time.Second,
 					Handler: func(context.Context, []*pocketmq.MessageExt) error {
 						<-acknowledged
 						if who == "consumer" {
@@ -355,7 +356,7 @@ func TestCloseFromAHandlerDoesNotDeadlock(t *testing.T) {
 					},
 				})
 				begin := time.Now()
-				_, err = p.Send(t.Context(), text("T", "x"))
+				_, err = p.Send(t.Context(), rig.Text("T", "x"))
 				require.NoError(t, err)
 				close(acknowledged)
 				assert.ErrorIs(t, <-closed, pocketmq.ErrHandlersRunning)
@@ -363,7 +364,7 @@ func TestCloseFromAHandlerDoesNotDeadlock(t *testing.T) {
 				synctest.Wait()
 				assert.NoError(t, co.Close(), "the handler has returned")
 				if who == "consumer" {
-					check(t, c)
+					rig.Check(t, c)
 					assert.NoError(t, c.Close())
 				} else {
 					assert.NoError(t, c.Close(), "the handler has returned")
@@ -374,11 +375,11 @@ func TestCloseFromAHandlerDoesNotDeadlock(t *testing.T) {
 }
 
 func TestCloseFromOnEventDoesNotDeadlock(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ready := make(chan *pocketmq.Cluster, 1)
 		closed := make(chan error, 1)
 		var once sync.Once
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{
 			Topics: map[string]int{"T": 1},
 			OnEvent: func(e pocketmq.Event) {
 				if _, ok := e.(pocketmq.MemberJoined); ok {
@@ -389,7 +390,7 @@ func TestCloseFromOnEventDoesNotDeadlock(t *testing.T) {
 		require.NoError(t, err)
 		ready <- c
 		_, err = c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"),
+			Group: "g", Subscriptions: rig.All("T"),
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
 		})
 		if err != nil {
@@ -402,73 +403,73 @@ func TestCloseFromOnEventDoesNotDeadlock(t *testing.T) {
 }
 
 func TestCloseFromASendAsyncCallbackDoesNotDeadlock(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		require.NoError(t, err)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		closed := make(chan error, 1)
-		require.NoError(t, p.SendAsync(t.Context(), text("T", "x"), func(*pocketmq.SendResult, error) { closed <- p.Close() }))
+		require.NoError(t, p.SendAsync(t.Context(), rig.Text("T", "x"), func(*pocketmq.SendResult, error) { closed <- p.Close() }))
 		assert.ErrorIs(t, <-closed, pocketmq.ErrHandlersRunning)
-		check(t, c)
+		rig.Check(t, c)
 		_ = c.Close() // joins what the producer's Close returned
 	})
 }
 
 func TestClusterShutdownDrains(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, Dir: t.TempDir()})
+	rig.Bubble(t, func(t *testing.T) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, Dir: t.TempDir()})
 		require.NoError(t, err)
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "g", Subscriptions: all("T"),
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: rig.All("T"),
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				time.Sleep(time.Second)
-				in.put("c", msgs)
+				in.Put("c", msgs)
 				return nil
 			},
 		})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 10 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		synctest.Wait() // all ten are being handled
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 100 * time.Millisecond})
 		var acked atomic.Int64
-		require.NoError(t, p.SendAsync(t.Context(), text("T", "late"), func(_ *pocketmq.SendResult, err error) {
+		require.NoError(t, p.SendAsync(t.Context(), rig.Text("T", "late"), func(_ *pocketmq.SendResult, err error) {
 			assert.NoError(t, err)
 			acked.Add(1)
 		}))
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Shutdown(t.Context()))
-		assert.Equal(t, numbers(10), in.bodies(), "running handlers end")
+		assert.Equal(t, rig.Numbers(10), in.Bodies(), "running handlers end")
 		assert.Equal(t, int64(1), acked.Load(), "so do sends")
 		assert.NoError(t, c.Close())
 	})
 }
 
 func TestEverythingRefusesToWorkAfterClose(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		require.NoError(t, err)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		handler := func(context.Context, []*pocketmq.MessageExt) error { return nil }
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: handler})
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: handler})
 		b, ns, admin := c.Broker("broker-a", 0), c.NameServer(0), c.Admin()
 		addr := b.Addr()
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Close())
 		ctx := t.Context()
 		for name, do := range map[string]func() error{
-			"Producer.Send":  func() error { _, err := p.Send(ctx, text("T", "x")); return err },
-			"SendTo":         func() error { _, err := p.SendTo(ctx, queue("T", "broker-a", 0), text("T", "x")); return err },
-			"SendBatch":      func() error { _, err := p.SendBatch(ctx, []*pocketmq.Message{text("T", "x")}); return err },
-			"SendOneway":     func() error { return p.SendOneway(ctx, text("T", "x")) },
-			"SendAsync":      func() error { return p.SendAsync(ctx, text("T", "x"), func(*pocketmq.SendResult, error) {}) },
+			"Producer.Send":  func() error { _, err := p.Send(ctx, rig.Text("T", "x")); return err },
+			"SendTo":         func() error { _, err := p.SendTo(ctx, rig.Queue("T", "broker-a", 0), rig.Text("T", "x")); return err },
+			"SendBatch":      func() error { _, err := p.SendBatch(ctx, []*pocketmq.Message{rig.Text("T", "x")}); return err },
+			"SendOneway":     func() error { return p.SendOneway(ctx, rig.Text("T", "x")) },
+			"SendAsync":      func() error { return p.SendAsync(ctx, rig.Text("T", "x"), func(*pocketmq.SendResult, error) {}) },
 			"Queues":         func() error { _, err := p.Queues(ctx, "T"); return err },
 			"Producer.Start": func() error { return p.Start(ctx) },
 			"SendSelect": func() error {
-				_, err := p.SendSelect(ctx, text("T", "x"), func(_ *pocketmq.Message, qs []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) {
+				_, err := p.SendSelect(ctx, rig.Text("T", "x"), func(_ *pocketmq.Message, qs []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) {
 					return qs[0], nil
 				})
 				return err
@@ -517,21 +518,21 @@ func TestEverythingRefusesToWorkAfterClose(t *testing.T) {
 		_ = fmt.Sprint(ns.Status(), p.Status(), co.Status(), c.NameServerAddrs())
 		h := c.Inject(pocketmq.Fault{})
 		h.Remove()
-		_, err = c.Transport().DialBroker(ctx, dialTo(addr))
+		_, err = c.Transport().DialBroker(ctx, rig.DialTo(addr))
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 	})
 }
 
 // Responses are still in flight on a connection when their handlers have returned.
 func TestBrokerShutdownOverTCPRespondsToRequestsInFlight(t *testing.T) {
-	c := run(t, pocketmq.ClusterConfig{Transport: overTCP(), Topics: map[string]int{"T": 1}})
+	c := rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP(), Topics: map[string]int{"T": 1}})
 	const senders = 32
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 	hold := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 200 * time.Millisecond})
 	var sending sync.WaitGroup
 	for range senders {
 		sending.Go(func() {
-			_, err := p.Send(t.Context(), text("T", "one"))
+			_, err := p.Send(t.Context(), rig.Text("T", "one"))
 			assert.NotErrorIs(t, err, pocketmq.ErrUnknownOutcome, "stored or refused")
 		})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func sendToBox(t *testing.T, c *pocketmq.Cluster, bodies []string) {
@@ -23,16 +24,16 @@ func TestAReaderThatMissesTheDeletionOfALightQueueResumesAtItsStart(t *testing.T
 	for _, away := range []string{"disconnected", "stopped", "failover"} {
 		for _, later := range []int{2, 8} {
 			t.Run(fmt.Sprint(away, "/", later), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					var in inbox
-					c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: trio()})
-					cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "reader", Subscriptions: all("%LMQ%box"), LightParent: "T", Handler: in.handler("")}
+				rig.Bubble(t, func(t *testing.T) {
+					var in rig.Inbox
+					c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: rig.Trio()})
+					cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "reader", Subscriptions: rig.All("%LMQ%box"), LightParent: "T", Handler: in.Handler("")}
 					if away == "stopped" {
 						cfg.Model, cfg.OffsetDir = pocketmq.Broadcasting, t.TempDir()
 					}
-					reader := consumer(t, c, cfg)
+					reader := rig.Consumer(t, c, cfg)
 					time.Sleep(time.Second)
-					sendToBox(t, c, numbered(0, 5))
+					sendToBox(t, c, rig.NumberedBodies(0, 5))
 					time.Sleep(10 * time.Second)
 					c.Links().Cut(reader.ClientID(), "*")
 					if away == "stopped" {
@@ -41,16 +42,16 @@ func TestAReaderThatMissesTheDeletionOfALightQueueResumesAtItsStart(t *testing.T
 					}
 					time.Sleep(time.Second)
 					require.NoError(t, c.Admin().DeleteTopic(t.Context(), "%LMQ%box"))
-					sendToBox(t, c, numbered(5, later))
+					sendToBox(t, c, rig.NumberedBodies(5, later))
 					if away == "failover" {
-						require.NoError(t, c.Kill("broker-a", masterOf(c)))
+						require.NoError(t, c.Kill("broker-a", rig.MasterOf(c)))
 					}
 					c.Links().HealAll()
 					if away == "stopped" {
-						consumer(t, c, cfg)
+						rig.Consumer(t, c, cfg)
 					}
 					time.Sleep(2 * time.Minute)
-					assert.ElementsMatch(t, numbered(0, 5+later), in.bodies())
+					assert.ElementsMatch(t, rig.NumberedBodies(0, 5+later), in.Bodies())
 				})
 			})
 		}
@@ -61,24 +62,24 @@ func TestRetentionDoesNotMakeALightQueueANewOne(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []bool{false, true} {
 		t.Run(fmt.Sprint(keep), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var in inbox
+			rig.Bubble(t, func(t *testing.T) {
+				var in rig.Inbox
 				r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: keep}, inDir(t))
-				cfg := pocketmq.ConsumerConfig{Group: "slow", Subscriptions: all("%LMQ%box"), LightParent: "T", Handler: new(inbox).handler("")}
-				slow := consumer(t, r.c, cfg) // with KeepUnconsumed, the broker moves its messages
+				cfg := pocketmq.ConsumerConfig{Group: "slow", Subscriptions: rig.All("%LMQ%box"), LightParent: "T", Handler: new(rig.Inbox).Handler("")}
+				slow := rig.Consumer(t, r.c, cfg) // with KeepUnconsumed, the broker moves its messages
 				time.Sleep(10 * time.Second)
 				require.NoError(t, slow.Shutdown(t.Context()))
-				cfg.Group, cfg.Handler = "g", in.handler("")
-				consumer(t, r.c, cfg)
+				cfg.Group, cfg.Handler = "g", in.Handler("")
+				rig.Consumer(t, r.c, cfg)
 				for i := range 4 {
-					sendToBox(t, r.c, numbered(3*i, 3))
+					sendToBox(t, r.c, rig.NumberedBodies(3*i, 3))
 					r.noise(64)
-					time.Sleep(pastRetention)
-					crashAndRestart(t, r.c)
+					time.Sleep(rig.PastRetention)
+					rig.CrashAndRestart(t, r.c)
 					time.Sleep(time.Minute)
 				}
-				assert.ElementsMatch(t, numbered(0, 12), in.bodies())
-				assert.Empty(t, eventsOf[pocketmq.OffsetJumped](&r.events))
+				assert.ElementsMatch(t, rig.NumberedBodies(0, 12), in.Bodies())
+				assert.Empty(t, rig.EventsOf[pocketmq.OffsetJumped](&r.events))
 			})
 		})
 	}

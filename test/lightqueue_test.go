@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var lightA, lightB = message.LightQueue("a"), message.LightQueue("b")
@@ -24,48 +25,48 @@ func toLight(body string, queues ...string) *pocketmq.Message {
 
 func lightBodies(t *testing.T, c *pocketmq.Cluster, name string, id int64) []string {
 	t.Helper()
-	return bodiesOf(queueContentAt(t, c, queue(name, "broker-a", 0), id))
+	return rig.BodiesOf(rig.QueueContentAt(t, c, rig.Queue(name, "broker-a", 0), id))
 }
 
 func TestAConsumerSeesAndCommitsTheOffsetsOfItsLightQueue(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
-		p, in := producer(t, c, pocketmq.ProducerConfig{}), new(inbox)
-		cfg := pocketmq.ConsumerConfig{Group: "%LMQ%g", LightParent: "T", Subscriptions: all(lightA), Orderly: true, Handler: in.handler("c")}
-		first, start := consumer(t, c, cfg), time.Now()
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
+		p, in := rig.Producer(t, c, pocketmq.ProducerConfig{}), new(rig.Inbox)
+		cfg := pocketmq.ConsumerConfig{Group: "%LMQ%g", LightParent: "T", Subscriptions: rig.All(lightA), Orderly: true, Handler: in.Handler("c")}
+		first, start := rig.Consumer(t, c, cfg), time.Now()
 		send := func(m *pocketmq.Message) {
-			_, err := p.SendTo(t.Context(), queue("T", "broker-a", 3), m)
+			_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 3), m)
 			require.NoError(t, err)
 		}
 		send(toLight("neither"))
 		send(toLight("b", lightB))
 		send(toLight("both", lightB, lightA))
-		sleepUntil(start.Add(time.Second))
-		require.Equal(t, []string{"both"}, in.bodies(), "the long poll is woken")
+		rig.SleepUntil(start.Add(time.Second))
+		require.Equal(t, []string{"both"}, in.Bodies(), "the long poll is woken")
 		require.NoError(t, first.Shutdown(t.Context()))
 		send(toLight("a", lightA))
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		time.Sleep(10 * time.Second)
 
-		require.Equal(t, []string{"a", "both"}, in.bodies())
-		for i, a := range in.arrivals() {
-			assert.Equal(t, []any{"T", queue(lightA, "broker-a", 0), int64(i)}, []any{a.msg.Topic, a.msg.Queue, a.msg.QueueOffset})
+		require.Equal(t, []string{"a", "both"}, in.Bodies())
+		for i, a := range in.Arrivals() {
+			assert.Equal(t, []any{"T", rig.Queue(lightA, "broker-a", 0), int64(i)}, []any{a.Msg.Topic, a.Msg.Queue, a.Msg.QueueOffset})
 		}
-		committed, err := dial(t, c, "broker-a").QueryConsumerOffset(t.Context(), &protocol.QueryConsumerOffsetRequest{Group: cfg.Group, Topic: lightA})
+		committed, err := rig.Dial(t, c, "broker-a").QueryConsumerOffset(t.Context(), &protocol.QueryConsumerOffsetRequest{Group: cfg.Group, Topic: lightA})
 		require.NoError(t, err)
 		assert.EqualValues(t, 2, committed.Offset)
-		assert.Equal(t, []string{"neither", "b", "both", "a"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 3))))
+		assert.Equal(t, []string{"neither", "b", "both", "a"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 3))))
 		assert.EqualValues(t, 4, c.Master("broker-a").Status().WrittenPosition, "each message is stored once")
 	})
 }
 
 func TestALightQueueIsReadOnEveryBrokerOfItsParent(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: groups("broker-a", "broker-b")})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: groups("broker-a", "broker-b")})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for _, broker := range []string{"broker-a", "broker-b"} {
 			for _, body := range []string{"skip", "take"} {
-				_, err := p.SendTo(t.Context(), queue("T", broker, 0), toLight(body, lightA))
+				_, err := p.SendTo(t.Context(), rig.Queue("T", broker, 0), toLight(body, lightA))
 				require.NoError(t, err)
 			}
 		}
@@ -90,24 +91,24 @@ func TestALightQueueIsReadOnEveryBrokerOfItsParent(t *testing.T) {
 }
 
 func TestARetryDoesNotEnterTheLightQueueAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, in := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}), new(inbox)
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", LightParent: "T", Subscriptions: all(lightA), MaxReconsume: 1, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-			in.put("c", msgs)
+	rig.Bubble(t, func(t *testing.T) {
+		c, in := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}), new(rig.Inbox)
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", LightParent: "T", Subscriptions: rig.All(lightA), MaxReconsume: 1, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			in.Put("c", msgs)
 			return errors.New("failed")
 		}})
 		sendPlain(t, c, toLight("x", lightA))
 		time.Sleep(time.Minute)
-		assert.Equal(t, []string{"x", "x"}, in.bodies())
+		assert.Equal(t, []string{"x", "x"}, in.Bodies())
 		assert.Equal(t, []string{"x"}, lightBodies(t, c, message.DLQTopic("g"), 0))
 		assert.Equal(t, []string{"x"}, lightBodies(t, c, lightA, 0))
 	})
 }
 
 func TestPendingMessagesEnterTheirLightQueuesWhenDelivered(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			return pocketmq.TransactionUnknown, nil
 		}})
 		timer, level := toLight("timer", lightA), toLight("level", lightA)
@@ -127,9 +128,9 @@ func TestPendingMessagesEnterTheirLightQueuesWhenDelivered(t *testing.T) {
 }
 
 func TestBadLightQueuesAreRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p, conn := producer(t, c, pocketmq.ProducerConfig{}), dial(t, c, "broker-a")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p, conn := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Dial(t, c, "broker-a")
 		for _, names := range [][]string{{"a"}, {"%LMQ%"}, {"%LMQ%a/b"}, {lightA, lightB, lightA}} {
 			m := toLight("x", names...)
 			_, err := p.Send(t.Context(), m)
@@ -148,8 +149,8 @@ func TestBadLightQueuesAreRefused(t *testing.T) {
 }
 
 func TestLightQueuesSurviveFailoverAndCanBeDeleted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(2, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: rig.Pair(2, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})})
 		sendPlain(t, c, toLight("before", lightA, lightB))
 		require.NoError(t, c.Admin().DeleteTopic(t.Context(), lightB))
 		require.NoError(t, c.Kill("broker-a", 0))
@@ -169,7 +170,7 @@ func TestLightQueuesSurviveFailoverAndCanBeDeleted(t *testing.T) {
 }
 
 func TestPopOfALightQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t, "neither")
 		p.topic = lightA
 		sendPlain(t, c, toLight("x", lightA))
@@ -181,14 +182,14 @@ func TestPopOfALightQueue(t *testing.T) {
 }
 
 func TestABatchCQTopicStoresEachMessageOfABatch(t *testing.T) {
-	onWire(t, pocketmq.ClusterConfig{}, func(t *testing.T, w *wire) {
+	rig.OnWire(t, pocketmq.ClusterConfig{}, func(t *testing.T, w *rig.Wire) {
 		config := protocol.TopicConfig{Name: "T", ReadQueues: 1, WriteQueues: 1, Perm: protocol.PermRead | protocol.PermWrite, Attributes: `{"+queue.type":"BatchCQ"}`}
-		_, err := dial(t, w.Cluster, "broker-a").CreateTopic(t.Context(), &protocol.CreateTopicRequest{Config: config})
+		_, err := rig.Dial(t, w.Cluster, "broker-a").CreateTopic(t.Context(), &protocol.CreateTopicRequest{Config: config})
 		require.NoError(t, err)
 		body := message.AppendBatch(message.AppendBatch(nil, 0, []byte("x"), ""), 0, []byte("y"), "")
-		reply := w.broker(t).java().ok(320, ext("a", "P", "b", "T", "c", "TBW102", "d", 4, "e", 0, "f", 0, "g", 1, "h", 0, "i", "UNIQ_KEY\x01U\x02", "m", true), string(body))
-		assert.Len(t, get(reply, "msgId"), 2*32+1, "an ID for each")
-		assert.Empty(t, get(reply, "batchUniqId"))
-		assert.Equal(t, []string{"x", "y"}, contentAt(t, w.Cluster, 0))
+		reply := w.ToBroker(t).Java().OK(320, rig.Fields("a", "P", "b", "T", "c", "TBW102", "d", 4, "e", 0, "f", 0, "g", 1, "h", 0, "i", "UNIQ_KEY\x01U\x02", "m", true), string(body))
+		assert.Len(t, rig.FieldOf(reply, "msgId"), 2*32+1, "an ID for each")
+		assert.Empty(t, rig.FieldOf(reply, "batchUniqId"))
+		assert.Equal(t, []string{"x", "y"}, rig.ContentAt(t, w.Cluster, 0))
 	})
 }

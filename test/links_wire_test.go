@@ -15,14 +15,15 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // onEveryLink runs f in a bubble over memory, frames and TLS.
 func onEveryLink(t *testing.T, f func(t *testing.T, over pocketmq.Transport)) {
 	t.Helper()
-	inBubbles(t, f)
+	rig.InBubbles(t, f)
 	t.Run("tls", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			f(t, remoting.NewTransportWith("127.0.0.1", pipenet.New(), remoting.Options{TLS: remoting.TLSEnforcing}))
 		})
 	})
@@ -48,21 +49,21 @@ func probeDial(c *pocketmq.Cluster) error {
 
 func TestACutResetsAndRefusesOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		conn, start := dial(t, c, "broker-a"), time.Now()
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		conn, start := rig.Dial(t, c, "broker-a"), time.Now()
 		c.Links().Cut("probe", "broker-a")
 		assert.False(t, conn.(interface{ Alive() bool }).Alive())
 		assert.ErrorIs(t, probeDial(c), pocketmq.ErrUnreachable)
 		c.Links().Heal("broker-a", "probe")
-		assert.NoError(t, probeSend(dial(t, c, "broker-a"), "healed"))
+		assert.NoError(t, probeSend(rig.Dial(t, c, "broker-a"), "healed"))
 		assert.Zero(t, time.Since(start))
 	})
 }
 
 func TestDroppedRequestsStayLostOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		c.Links().Drop("probe", c.Broker("broker-a", 0).Addr())
 		assert.ErrorIs(t, probeSend(conn, "dropped"), context.DeadlineExceeded)
 		assert.ErrorIs(t, probeDial(c), context.DeadlineExceeded)
@@ -71,14 +72,14 @@ func TestDroppedRequestsStayLostOnEveryTransport(t *testing.T) {
 		assert.ErrorIs(t, probeSend(conn, "unanswered"), context.DeadlineExceeded)
 		c.Links().HealAll()
 		assert.NoError(t, probeSend(conn, "healed"))
-		assert.Equal(t, []string{"unanswered", "healed"}, contentAt(t, c, 0))
+		assert.Equal(t, []string{"unanswered", "healed"}, rig.ContentAt(t, c, 0))
 	})
 }
 
 func TestADropHidesTheEndOfEitherSideOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		require.NoError(t, probeSend(conn, "first"))
 		c.Links().Drop("broker-a/0", "*")
 		require.NoError(t, c.Kill("broker-a", 0))
@@ -94,8 +95,8 @@ func TestADropHidesTheEndOfEitherSideOnEveryTransport(t *testing.T) {
 
 func TestDelaysOfConcurrentRequestsOverlapOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-		conn := dial(t, c, "broker-a")
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		conn := rig.Dial(t, c, "broker-a")
 		c.Links().Delay("probe", "*", 100*time.Millisecond)
 		took := make(chan time.Duration)
 		for _, size := range []int{1, 200 << 10, 1} {
@@ -118,20 +119,20 @@ func TestDelaysOfConcurrentRequestsOverlapOnEveryTransport(t *testing.T) {
 
 func TestADroppedStreamArrivesAfterHealOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}})
 		c.Links().Drop("broker-a/0", "broker-a/1")
-		require.NoError(t, probeSend(dial(t, c, "broker-a"), "held"))
+		require.NoError(t, probeSend(rig.Dial(t, c, "broker-a"), "held"))
 		time.Sleep(time.Second)
-		assert.Empty(t, contentAt(t, c, 1))
+		assert.Empty(t, rig.ContentAt(t, c, 1))
 		c.Links().Heal("broker-a", "broker-a")
 		synctest.Wait()
-		assert.Equal(t, []string{"held"}, contentAt(t, c, 1))
+		assert.Equal(t, []string{"held"}, rig.ContentAt(t, c, 1))
 	})
 }
 
 func TestAnIsolatedGroupKeepsReplicating(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}, {Name: "broker-ab"}}})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}, {Name: "broker-ab"}}})
 		c.Links().Cut("broker-a", "*")
 		synctest.Wait()
 		live := c.NameServer(0).Status().Brokers
@@ -143,9 +144,9 @@ func TestAnIsolatedGroupKeepsReplicating(t *testing.T) {
 
 // A client of another Transport stands for one in another process.
 func TestAnOutsideClientIsMatchedByItsHeartbeat(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		pipes := pipenet.New()
-		c := run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", pipes), Topics: map[string]int{"T": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", pipes), Topics: map[string]int{"T": 1}})
 		conn, err := remoting.NewTransport("", pipes).DialBroker(t.Context(), protocol.Dial{Addr: c.Broker("broker-a", 0).Addr()})
 		require.NoError(t, err)
 		defer conn.Close()
@@ -158,11 +159,11 @@ func TestAnOutsideClientIsMatchedByItsHeartbeat(t *testing.T) {
 
 func TestCloseReleasesSocketsThatADropKeptOpen(t *testing.T) {
 	t.Parallel()
-	c := run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1")})
+	c := rig.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1")})
 	conn, err := net.Dial("tcp", c.Broker("broker-a", 0).Addr())
 	require.NoError(t, err)
 	defer conn.Close()
-	require.Error(t, probeSend(dial(t, c, "broker-a"), "")) // the earlier connection has been accepted
+	require.Error(t, probeSend(rig.Dial(t, c, "broker-a"), "")) // the earlier connection has been accepted
 	c.Links().Drop(conn.LocalAddr().String(), "broker-a")
 	require.NoError(t, c.Kill("broker-a", 0))
 	require.NoError(t, c.Close())

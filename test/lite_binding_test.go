@@ -9,106 +9,103 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // newOrdinaryGroupRig returns a durable broker whose group G has offsets in the parent, and a backlog of lite messages.
-func newOrdinaryGroupRig(t *testing.T) *limitRig {
-	r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+func newOrdinaryGroupRig(t *testing.T) *rig.LimitedBroker {
+	r := rig.NewLimitedBroker(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: rig.Pair(0, pocketmq.BrokerConfig{}),
 		Subscriptions: map[string][]string{"G": {"T"}}})
-	r.names = 5
-	require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
-	for range r.names {
-		require.NoError(t, r.send(1000))
+	r.Names = 5
+	require.NoError(t, r.Cluster.Admin().SkipBacklog(t.Context(), "G", "T"))
+	for range r.Names {
+		require.NoError(t, r.Send(1000))
 	}
 	return r
 }
 
 // passTraffic has twice the limit consumed in another topic, so the cleaner moves what is kept.
-func (r *limitRig) passTraffic() {
-	require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), pocketmq.TopicConfig{Name: "other"}))
-	consumer(r.t, r.c, pocketmq.ConsumerConfig{Group: "other", Subscriptions: all("other"),
+func passTraffic(r *rig.LimitedBroker) {
+	require.NoError(r.T, r.Cluster.Admin().CreateTopic(r.T.Context(), pocketmq.TopicConfig{Name: "other"}))
+	rig.Consumer(r.T, r.Cluster, pocketmq.ConsumerConfig{Group: "other", Subscriptions: rig.All("other"),
 		Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return nil })})
-	p := producer(r.t, r.c, pocketmq.ProducerConfig{CompressOver: -1})
+	p := rig.Producer(r.T, r.Cluster, pocketmq.ProducerConfig{CompressOver: -1})
 	const size = 64 << 10
-	for range 2 * smallLimit / size {
-		require.NoError(r.t, second(p.Send(r.t.Context(), &pocketmq.Message{Topic: "other", Body: make([]byte, size)})))
+	for range 2 * rig.SmallLimit / size {
+		require.NoError(r.T, rig.ErrorOf(p.Send(r.T.Context(), &pocketmq.Message{Topic: "other", Body: make([]byte, size)})))
 		time.Sleep(time.Second)
 	}
 }
 
-func (r *limitRig) bind() error {
-	return r.c.Admin().UpdateGroup(r.t.Context(), "G", pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "T", Wildcard: true}})
+func bindLimitedGroup(r *rig.LimitedBroker) error {
+	return r.Cluster.Admin().UpdateGroup(r.T.Context(), "G", pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "T", Wildcard: true}})
 }
 
 // requireLiteConsumption sends to each lite topic, and expects a lite consumer to leave no backlog.
-func (r *limitRig) requireLiteConsumption() {
-	for range r.names {
-		require.NoError(r.t, r.send(1000))
+func requireLiteConsumption(r *rig.LimitedBroker) {
+	for range r.Names {
+		require.NoError(r.T, r.Send(1000))
 	}
-	_, handled := r.consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
-	r.requireConsumed(handled)
+	_, handled := r.Consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
+	r.RequireConsumed(handled)
 	time.Sleep(5 * time.Minute)
-	assert.Empty(r.t, r.c.Master("broker-a").Status().Kept)
+	assert.Empty(r.T, r.Cluster.Master("broker-a").Status().Kept)
 }
 
 func TestABindingKeepsTheBacklogOfAnOrdinaryGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newOrdinaryGroupRig(t)
-		require.NoError(t, r.bind())
-		r.passTraffic()
-		r.requireLiteConsumption()
+		require.NoError(t, bindLimitedGroup(r))
+		passTraffic(r)
+		requireLiteConsumption(r)
 	})
 }
 
-// expireLiteTopics deletes the names of T that only ordinary groups need.
-func expireLiteTopics(t *testing.T, c *pocketmq.Cluster) {
-	require.NoError(t, c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{LiteExpiration: 15 * time.Minute}))
-	time.Sleep(20 * time.Minute)
-}
-
 func TestABindingIsRefusedWhileOnlyTheParentHasTheBacklog(t *testing.T) {
-	remedies := map[string]func(*limitRig){
-		"consume": func(r *limitRig) {
-			co, handled := r.consume(pocketmq.ConsumerConfig{}, 0)
-			r.requireConsumed(handled)
-			require.NoError(r.t, co.Close())
+	remedies := map[string]func(*rig.LimitedBroker){
+		"consume": func(r *rig.LimitedBroker) {
+			co, handled := r.Consume(pocketmq.ConsumerConfig{}, 0)
+			r.RequireConsumed(handled)
+			require.NoError(r.T, co.Close())
 		},
-		"skip": func(r *limitRig) { require.NoError(r.t, r.c.Admin().SkipBacklog(r.t.Context(), "G", "T")) },
+		"skip": func(r *rig.LimitedBroker) {
+			require.NoError(r.T, r.Cluster.Admin().SkipBacklog(r.T.Context(), "G", "T"))
+		},
 	}
-	eachInBubble(t, remedies, func(t *testing.T, remedy func(*limitRig)) {
+	rig.EachInBubble(t, remedies, func(t *testing.T, remedy func(*rig.LimitedBroker)) {
 		r := newOrdinaryGroupRig(t)
-		expireLiteTopics(t, r.c)
-		require.ErrorContains(t, r.bind(), "Admin.SkipBacklog")
-		r.passTraffic()
-		crashAndRestart(t, r.c)
-		require.ErrorContains(t, r.bind(), "Admin.SkipBacklog")
+		rig.ExpireLiteTopics(t, r.Cluster)
+		require.ErrorContains(t, bindLimitedGroup(r), "Admin.SkipBacklog")
+		passTraffic(r)
+		rig.CrashAndRestart(t, r.Cluster)
+		require.ErrorContains(t, bindLimitedGroup(r), "Admin.SkipBacklog")
 
 		remedy(r)
-		require.NoError(t, r.bind())
-		r.sent = 0
-		r.requireLiteConsumption()
+		require.NoError(t, bindLimitedGroup(r))
+		r.Sent = 0
+		requireLiteConsumption(r)
 	})
 }
 
 func TestAnOrdinaryGroupIsBoundWithTheBacklogThatTheCleanerHasMoved(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newOrdinaryGroupRig(t)
-		r.passTraffic()
-		crashAndRestart(t, r.c)
-		r.passTraffic()
-		require.NoError(t, r.bind())
-		r.requireLiteConsumption()
+		passTraffic(r)
+		rig.CrashAndRestart(t, r.Cluster)
+		passTraffic(r)
+		require.NoError(t, bindLimitedGroup(r))
+		requireLiteConsumption(r)
 	})
 }
 
 func TestAGroupIsBoundOnceItHasFinishedTheMessagesWithoutALiteTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newOrdinaryGroupRig(t)
-		require.NoError(t, second(r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("plain")})))
-		require.ErrorContains(t, r.bind(), "has messages without a lite topic")
-		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "G", "T"))
-		require.NoError(t, r.bind())
-		r.sent = 0
-		r.requireLiteConsumption()
+		require.NoError(t, rig.ErrorOf(r.Producer.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("plain")})))
+		require.ErrorContains(t, bindLimitedGroup(r), "has messages without a lite topic")
+		require.NoError(t, r.Cluster.Admin().SkipBacklog(t.Context(), "G", "T"))
+		require.NoError(t, bindLimitedGroup(r))
+		r.Sent = 0
+		requireLiteConsumption(r)
 	})
 }

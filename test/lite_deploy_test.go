@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // deployRig runs the versions of a pool, group G, that turns LiteTopics on.
@@ -24,18 +25,18 @@ type deployRig struct {
 }
 
 func newDeployRig(t *testing.T, durable bool) *deployRig {
-	return &deployRig{t: t, c: run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: durable, Topics: map[string]int{"T": 2, "U": 1}})}
+	return &deployRig{t: t, c: rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: durable, Topics: map[string]int{"T": 2, "U": 1}})}
 }
 
 // config has a handler that fails "retry" once, and gives "dead" up once.
 func (r *deployRig) config() pocketmq.ConsumerConfig {
-	return pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"),
+	return pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"),
 		Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			switch body := string(m.Body); {
 			case body == "retry" && m.ReconsumeTimes == 0:
-				return pocketmq.RetryIn(errTrial, time.Hour)
+				return pocketmq.RetryIn(rig.ErrTrial, time.Hour)
 			case body == "dead" && m.ReconsumeTimes == 0:
-				return pocketmq.DeadLetter(errTrial)
+				return pocketmq.DeadLetter(rig.ErrTrial)
 			}
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -47,7 +48,7 @@ func (r *deployRig) config() pocketmq.ConsumerConfig {
 func (r *deployRig) startPool(pops bool) *pocketmq.Consumer {
 	cfg := r.config()
 	cfg.Pop = pops
-	return consumer(r.t, r.c, cfg)
+	return rig.Consumer(r.t, r.c, cfg)
 }
 
 func (r *deployRig) stop(pool *pocketmq.Consumer) {
@@ -58,7 +59,7 @@ func (r *deployRig) stop(pool *pocketmq.Consumer) {
 func (r *deployRig) startLite() error {
 	cfg := r.config()
 	cfg.LiteTopics = true
-	return second(r.c.StartConsumer(r.t.Context(), cfg))
+	return rig.ErrorOf(r.c.StartConsumer(r.t.Context(), cfg))
 }
 
 func (r *deployRig) assertFinishedOnce(want ...string) {
@@ -72,10 +73,10 @@ func (r *deployRig) assertFinishedOnce(want ...string) {
 func TestAPoolTurnsLiteTopicsOnWithoutLossOrRepeats(t *testing.T) {
 	type mode struct{ durable, pops bool }
 	modes := map[string]mode{"durable pops": {true, true}, "durable pulls": {true, false}, "pops": {false, true}, "pulls": {}}
-	eachInBubble(t, modes, func(t *testing.T, m mode) {
+	rig.EachInBubble(t, modes, func(t *testing.T, m mode) {
 		r := newDeployRig(t, m.durable)
 		pool := r.startPool(m.pops)
-		mqtest.Publish(t, r.c, text("T", "unnamed"), text("T", "dead"), liteMessage("a", 1), liteMessage("b", 2))
+		mqtest.Publish(t, r.c, rig.Text("T", "unnamed"), rig.Text("T", "dead"), liteMessage("a", 1), liteMessage("b", 2))
 		r.stop(pool)
 		scheduled := liteMessage("b", 4)
 		scheduled.Delay = 10 * time.Second
@@ -88,10 +89,10 @@ func TestAPoolTurnsLiteTopicsOnWithoutLossOrRepeats(t *testing.T) {
 		members.Wait()
 		time.Sleep(time.Second)
 		if m.durable {
-			p := producer(t, r.c, pocketmq.ProducerConfig{})
-			assert.ErrorContains(t, second(p.Send(t.Context(), text("T", "for no consumer"))), "set Message.LiteTopic")
+			p := rig.Producer(t, r.c, pocketmq.ProducerConfig{})
+			assert.ErrorContains(t, rig.ErrorOf(p.Send(t.Context(), rig.Text("T", "for no consumer"))), "set Message.LiteTopic")
 		}
-		require.NoError(t, second(r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)))
+		require.NoError(t, rig.ErrorOf(r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)))
 		mqtest.Publish(t, r.c, liteMessage("a", 5))
 		time.Sleep(time.Minute)
 		r.assertFinishedOnce("unnamed", "dead", "1", "2", "3", "4", "5")
@@ -105,17 +106,17 @@ func TestAPoolWithABacklogIsToldHowToTurnLiteTopicsOn(t *testing.T) {
 		want               string
 	}
 	cases := map[string]backlog{
-		"waiting":      {true, true, *text("T", "waits"), "waiting without a lite topic: 1"},
+		"waiting":      {true, true, *rig.Text("T", "waits"), "waiting without a lite topic: 1"},
 		"scheduled":    {true, false, pocketmq.Message{Topic: "T", Body: []byte("later"), Delay: time.Hour}, "scheduled or in a transaction, without a lite topic: 1"},
 		"popped retry": {true, false, pocketmq.Message{Topic: "T", Body: []byte("retry"), LiteTopic: "a"}, "running or retrying: 1"},
-		"pulled retry": {false, false, *text("T", "retry"), "running or retrying: 1"},
+		"pulled retry": {false, false, *rig.Text("T", "retry"), "running or retrying: 1"},
 	}
 	for mode, durable := range map[string]bool{"durable": true, "default": false} {
 		t.Run(mode, func(t *testing.T) {
-			eachInBubble(t, cases, func(t *testing.T, b backlog) {
+			rig.EachInBubble(t, cases, func(t *testing.T, b backlog) {
 				r := newDeployRig(t, durable)
 				pool := r.startPool(b.pops)
-				mqtest.Publish(t, r.c, text("T", "first"))
+				mqtest.Publish(t, r.c, rig.Text("T", "first"))
 				if b.whileStopped {
 					r.stop(pool)
 					mqtest.Publish(t, r.c, &b.m)
@@ -139,10 +140,10 @@ func TestAPoolWithABacklogIsToldHowToTurnLiteTopicsOn(t *testing.T) {
 }
 
 func TestAPoolTurnsLiteTopicsOnOnlyAfterItsOtherMembersHaveStopped(t *testing.T) {
-	eachInBubble(t, map[string]bool{"pops": true, "pulls": false}, func(t *testing.T, pops bool) {
+	rig.EachInBubble(t, map[string]bool{"pops": true, "pulls": false}, func(t *testing.T, pops bool) {
 		r := newDeployRig(t, true)
 		pool := r.startPool(pops)
-		mqtest.Publish(t, r.c, text("T", "first"))
+		mqtest.Publish(t, r.c, rig.Text("T", "first"))
 		time.Sleep(time.Minute)
 		require.ErrorContains(t, r.startLite(), "members that run without LiteTopics")
 		r.stop(pool)
@@ -151,11 +152,11 @@ func TestAPoolTurnsLiteTopicsOnOnlyAfterItsOtherMembersHaveStopped(t *testing.T)
 }
 
 func TestAPoolGivesUpItsOtherTopicsBeforeItTurnsLiteTopicsOn(t *testing.T) {
-	eachInBubble(t, map[string]bool{"durable": true, "default": false}, func(t *testing.T, durable bool) {
+	rig.EachInBubble(t, map[string]bool{"durable": true, "default": false}, func(t *testing.T, durable bool) {
 		r := newDeployRig(t, durable)
 		cfg := r.config()
-		cfg.Subscriptions = all("T", "U")
-		r.stop(consumer(t, r.c, cfg))
+		cfg.Subscriptions = rig.All("T", "U")
+		r.stop(rig.Consumer(t, r.c, cfg))
 		require.ErrorContains(t, r.startLite(), "also reads topic U")
 		require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), "G", "U"))
 		require.NoError(t, r.startLite())
@@ -170,10 +171,10 @@ func TestAPowerFailureWhileAPoolTurnsLiteTopicsOnLosesNothing(t *testing.T) {
 	for d := syncTime / 2; d < 12*syncTime; d += syncTime {
 		instants[d.String()] = d
 	}
-	eachInBubble(t, instants, func(t *testing.T, after time.Duration) {
+	rig.EachInBubble(t, instants, func(t *testing.T, after time.Duration) {
 		r := newDeployRig(t, true)
 		pool := r.startPool(true)
-		mqtest.Publish(t, r.c, text("T", "unnamed"), liteMessage("a", 1))
+		mqtest.Publish(t, r.c, rig.Text("T", "unnamed"), liteMessage("a", 1))
 		r.stop(pool)
 		mqtest.Publish(t, r.c, liteMessage("a", 2))
 
@@ -206,11 +207,11 @@ func (r *deployRig) cancel(state pocketmq.JobState, bodies ...string) {
 func (r *deployRig) startLitePool() *pocketmq.Consumer {
 	cfg := r.config()
 	cfg.LiteTopics = true
-	return consumer(r.t, r.c, cfg)
+	return rig.Consumer(r.t, r.c, cfg)
 }
 
 func TestAPoolTurnsLiteTopicsOnWithoutItsCancelledJobs(t *testing.T) {
-	eachInBubble(t, map[string]bool{"durable": true, "default": false}, func(t *testing.T, durable bool) {
+	rig.EachInBubble(t, map[string]bool{"durable": true, "default": false}, func(t *testing.T, durable bool) {
 		r := newDeployRig(t, durable)
 		r.stop(r.startPool(true))
 		mqtest.Publish(t, r.c, liteMessage("a", 1), liteMessage("a", 2), liteMessage("a", 3), liteMessage("a", 4), liteMessage("a", 5))
@@ -221,7 +222,7 @@ func TestAPoolTurnsLiteTopicsOnWithoutItsCancelledJobs(t *testing.T) {
 }
 
 func TestAPoolTurnsLiteTopicsOnAfterShutdownHasHandedJobsBack(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDeployRig(t, true)
 		cfg := r.config()
 		cfg.Pop = true
@@ -231,7 +232,7 @@ func TestAPoolTurnsLiteTopicsOnAfterShutdownHasHandedJobsBack(t *testing.T) {
 			}
 			return ctx.Err()
 		})
-		pool := consumer(t, r.c, cfg)
+		pool := rig.Consumer(t, r.c, cfg)
 		for n := 1; n <= 3; n++ {
 			mqtest.Publish(t, r.c, liteMessage("a", n))
 			time.Sleep(time.Second)
@@ -246,7 +247,7 @@ func TestAPoolTurnsLiteTopicsOnAfterShutdownHasHandedJobsBack(t *testing.T) {
 }
 
 func TestAPoolWithOnlyRetriesIsNotToldToSetLiteTopics(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDeployRig(t, true)
 		pool := r.startPool(true)
 		mqtest.Publish(t, r.c, &pocketmq.Message{Topic: "T", Body: []byte("retry"), LiteTopic: "a"})
@@ -260,7 +261,7 @@ func TestAPoolWithOnlyRetriesIsNotToldToSetLiteTopics(t *testing.T) {
 func TestAPoolKeepsItsProgressWhenLiteTopicsIsTurnedOffAndOnAgain(t *testing.T) {
 	type mode struct{ durable, pops bool }
 	modes := map[string]mode{"durable pops": {true, true}, "durable pulls": {true, false}, "pops": {false, true}, "pulls": {}}
-	eachInBubble(t, modes, func(t *testing.T, m mode) {
+	rig.EachInBubble(t, modes, func(t *testing.T, m mode) {
 		r := newDeployRig(t, m.durable)
 		pool := r.startPool(m.pops)
 		mqtest.Publish(t, r.c, liteMessage("a", 1))
@@ -283,7 +284,7 @@ func TestAPoolKeepsItsProgressWhenLiteTopicsIsTurnedOffAndOnAgain(t *testing.T) 
 }
 
 func TestAResetReplaysWhatAPoolHasFinishedInLiteTopics(t *testing.T) {
-	eachInBubble(t, map[string]bool{"before it turns them off": true, "afterwards": false}, func(t *testing.T, resetsFirst bool) {
+	rig.EachInBubble(t, map[string]bool{"before it turns them off": true, "afterwards": false}, func(t *testing.T, resetsFirst bool) {
 		r := newDeployRig(t, false)
 		start := time.Now()
 		pool := r.startLitePool()
@@ -292,14 +293,14 @@ func TestAResetReplaysWhatAPoolHasFinishedInLiteTopics(t *testing.T) {
 		if !resetsFirst {
 			r.stop(r.startPool(true))
 		}
-		require.NoError(t, second(r.c.Admin().ResetOffsets(t.Context(), "G", "T", start)))
+		require.NoError(t, rig.ErrorOf(r.c.Admin().ResetOffsets(t.Context(), "G", "T", start)))
 		r.stop(r.startPool(true))
 		assert.Equal(t, []string{"1", "1"}, r.finished)
 	})
 }
 
 func TestAPulledRetryIsNotLostWhenLiteTopicsIsTurnedOnAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newDeployRig(t, true)
 		r.stop(r.startLitePool())
 		pool := r.startPool(false)

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const (
@@ -77,15 +78,15 @@ func startLiteHistory(t *testing.T, rec *testenv.Run) *liteHistory {
 	cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 2}, Logger: rec.Logger()}
 	h.brokers = 1
 	if rec.Seed%3 == 0 {
-		cfg.Groups, h.brokers = trio(), 3
+		cfg.Groups, h.brokers = rig.Trio(), 3
 	}
-	h.c = run(t, cfg)
-	awaitGroup(t, h.c)
+	h.c = rig.Run(t, cfg)
+	rig.AwaitGroup(t, h.c)
 	for id := range h.brokers {
 		require.NoError(t, h.c.SlowDisk("broker-a", id, diskTime))
 	}
-	h.p = producer(t, h.c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
-	for i := range pick(h.rng, []int{3, 40, 150}) {
+	h.p = rig.Producer(t, h.c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+	for i := range rig.Pick(h.rng, []int{3, 40, 150}) {
 		h.keys[fmt.Sprint("key", i)] = new(liteKey)
 	}
 	for range 1 + h.rng.IntN(3) {
@@ -95,9 +96,9 @@ func startLiteHistory(t *testing.T, rec *testenv.Run) *liteHistory {
 }
 
 func (h *liteHistory) startMember() *pocketmq.Consumer {
-	return consumer(h.t, h.c, pocketmq.ConsumerConfig{
-		Group: "G", Subscriptions: all("T"), LiteTopics: true, InvisibleDuration: liteHistoryInvisible, Handler: h.handle,
-		Concurrency: pick(h.rng, []int{1, 2, 8, 20}), BatchSize: pick(h.rng, []int{1, 1, 4}),
+	return rig.Consumer(h.t, h.c, pocketmq.ConsumerConfig{
+		Group: "G", Subscriptions: rig.All("T"), LiteTopics: true, InvisibleDuration: liteHistoryInvisible, Handler: h.handle,
+		Concurrency: rig.Pick(h.rng, []int{1, 2, 8, 20}), BatchSize: rig.Pick(h.rng, []int{1, 1, 4}),
 	})
 }
 
@@ -107,7 +108,7 @@ func (h *liteHistory) sendBurst(senders *sync.WaitGroup) {
 	for name, k := range h.keys {
 		senders.Go(func() {
 			for i := range 1 + 200/len(h.keys) {
-				m := text("T", "%d-%d", burst, i)
+				m := rig.Text("T", "%d-%d", burst, i)
 				m.LiteTopic = name
 				_, err := h.p.Send(h.t.Context(), m)
 				if err != nil {
@@ -153,7 +154,7 @@ func (h *liteHistory) fault() {
 		require.NoError(t, c.PowerOff("broker-a", id))
 		time.Sleep(down)
 		require.NoError(t, c.Restart(t.Context(), "broker-a", id))
-		awaitGroup(t, c)
+		rig.AwaitGroup(t, c)
 	}
 }
 
@@ -177,7 +178,7 @@ func (h *liteHistory) handle(ctx context.Context, msgs []*pocketmq.MessageExt) e
 	k.running = false
 	if outcome == 1 || ctx.Err() != nil {
 		k.failures++
-		return pocketmq.RetryIn(errTrial, 50*time.Millisecond)
+		return pocketmq.RetryIn(rig.ErrTrial, 50*time.Millisecond)
 	}
 	for _, m := range msgs {
 		if m.QueueOffset == k.next {

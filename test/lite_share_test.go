@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // liteBacklog returns a durable cluster in which group G has the numbers below messages to consume.
@@ -34,7 +35,7 @@ type litePopper struct {
 }
 
 func newLitePopper(t *testing.T, c *pocketmq.Cluster) litePopper {
-	p := litePopper{t, protocol.FromBrokerConn(dial(t, c, "broker-a"))}
+	p := litePopper{t, protocol.FromBrokerConn(rig.Dial(t, c, "broker-a"))}
 	_, err := protocol.Call(t.Context(), p.conn, &protocol.SyncLiteRequest{Group: "G", Topic: "T", ClientID: "raw", Replace: true, Wildcard: true})
 	require.NoError(t, err)
 	return p
@@ -62,7 +63,7 @@ func (p litePopper) pop(q protocol.PopMessageRequest) (acks []protocol.Ack, maxP
 func writtenPosition(c *pocketmq.Cluster) int64 { return c.Master("broker-a").Status().WrittenPosition }
 
 func TestLiteTopicsShareTheRecordsOfAPopAndOfItsAcknowledgements(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := liteBacklog(t, 20, 60)
 		p := newLitePopper(t, c)
 		one, _ := p.pop(protocol.PopMessageRequest{MaxMessages: 2, Prefetch: 5})
@@ -73,17 +74,17 @@ func TestLiteTopicsShareTheRecordsOfAPopAndOfItsAcknowledgements(t *testing.T) {
 		before := writtenPosition(c)
 		acks, _ := p.pop(protocol.PopMessageRequest{MaxMessages: 2, MaxLiteTopics: 5})
 		assert.Len(t, acks, 10)
-		require.NoError(t, second(protocol.Call(t.Context(), p.conn, &protocol.BatchAckRequest{Acks: acks})))
+		require.NoError(t, rig.ErrorOf(protocol.Call(t.Context(), p.conn, &protocol.BatchAckRequest{Acks: acks})))
 		assert.Equal(t, before+2, writtenPosition(c))
 		assert.EqualValues(t, 50, agreedLag(t, c, "G"))
 	})
 }
 
 func TestAFullBrokerPopsOneLiteTopicAtATime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: pair(0, pocketmq.BrokerConfig{MaxBytes: smallLimit})}
-		c := run(t, cfg)
-		p, sender := newLitePopper(t, c), producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}, Groups: rig.Pair(0, pocketmq.BrokerConfig{MaxBytes: rig.SmallLimit})}
+		c := rig.Run(t, cfg)
+		p, sender := newLitePopper(t, c), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var err error
 		for n := 0; err == nil; n++ {
 			_, err = sender.Send(t.Context(), &pocketmq.Message{Topic: "T", LiteTopic: fmt.Sprint("key", n), Body: make([]byte, 3000)})
@@ -97,7 +98,7 @@ func TestAFullBrokerPopsOneLiteTopicAtATime(t *testing.T) {
 }
 
 func TestAPowerFailureFreesNoPoppedLiteTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := liteBacklog(t, 10, 20)
 		require.NoError(t, c.SlowDisk("broker-a", 0, time.Second))
 		p := newLitePopper(t, c)
@@ -105,7 +106,7 @@ func TestAPowerFailureFreesNoPoppedLiteTopic(t *testing.T) {
 		require.Len(t, acks, 10)
 		var unsynced sync.WaitGroup
 		unsynced.Go(func() {
-			assert.Error(t, second(protocol.Call(t.Context(), p.conn, &protocol.BatchAckRequest{Acks: acks, Deferrable: true})))
+			assert.Error(t, rig.ErrorOf(protocol.Call(t.Context(), p.conn, &protocol.BatchAckRequest{Acks: acks, Deferrable: true})))
 		})
 		time.Sleep(1500 * time.Millisecond)
 		next, _ := p.pop(protocol.PopMessageRequest{MaxLiteTopics: 10})
@@ -118,7 +119,7 @@ func TestAPowerFailureFreesNoPoppedLiteTopic(t *testing.T) {
 		p = newLitePopper(t, c)
 		next, _ = p.pop(protocol.PopMessageRequest{MaxLiteTopics: 10})
 		assert.Empty(t, next, "the leases were synced")
-		require.NoError(t, second(protocol.Call(t.Context(), p.conn, &protocol.BatchAckRequest{Acks: acks})))
+		require.NoError(t, rig.ErrorOf(protocol.Call(t.Context(), p.conn, &protocol.BatchAckRequest{Acks: acks})))
 		next, _ = p.pop(protocol.PopMessageRequest{MaxLiteTopics: 10})
 		assert.Len(t, next, 10)
 	})
@@ -130,14 +131,14 @@ func startHangingLite(t *testing.T, c *pocketmq.Cluster) *hanging {
 	cfg := liteConsumer(&h.got)
 	cfg.Concurrency, cfg.MaxReconsume = 2, pocketmq.NoRetries
 	cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-		h.got.put("", msgs)
+		h.got.Put("", msgs)
 		if h.calls.Add(1) > 300 {
 			<-ctx.Done()
 		}
 		time.Sleep(time.Microsecond)
 		return ctx.Err()
 	}
-	h.Consumer = consumer(t, c, cfg)
+	h.Consumer = rig.Consumer(t, c, cfg)
 	time.Sleep(50 * time.Millisecond)
 	require.EqualValues(t, 302, h.calls.Load())
 	require.Greater(t, h.waiting(), int64(32))
@@ -160,19 +161,19 @@ func TestAPrefetchedLiteTopicUsesUpNoAttempt(t *testing.T) {
 		}, time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c := liteBacklog(t, 1000, 1000)
 				h := startHangingLite(t, c)
 				tt.fault(t, c, h)
-				var other inbox
+				var other rig.Inbox
 				cfg := liteConsumer(&other)
 				cfg.MaxReconsume = pocketmq.NoRetries
-				consumer(t, c, cfg)
+				rig.Consumer(t, c, cfg)
 				time.Sleep(tt.within)
-				handled := slices.Sorted(slices.Values(append(h.got.bodies(), other.bodies()...)))
-				assert.ElementsMatch(t, numbers(1000), slices.Compact(handled))
-				for _, a := range other.arrivals() {
-					require.Zero(t, a.msg.ReconsumeTimes)
+				handled := slices.Sorted(slices.Values(append(h.got.Bodies(), other.Bodies()...)))
+				assert.ElementsMatch(t, rig.Numbers(1000), slices.Compact(handled))
+				for _, a := range other.Arrivals() {
+					require.Zero(t, a.Msg.ReconsumeTimes)
 				}
 			})
 		})
@@ -180,17 +181,17 @@ func TestAPrefetchedLiteTopicUsesUpNoAttempt(t *testing.T) {
 }
 
 func TestNoHandlerGetsAPrefetchedLiteTopicThatArrivesAfterItsInvisibleTime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := liteBacklog(t, 1000, 1000)
 		var calls atomic.Int64
-		cfg := liteConsumer(new(inbox))
+		cfg := liteConsumer(new(rig.Inbox))
 		cfg.Concurrency, cfg.InvisibleDuration = 2, time.Second
 		cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error {
 			calls.Add(1)
 			time.Sleep(10 * time.Microsecond)
 			return nil
 		}
-		co := consumer(t, c, cfg)
+		co := rig.Consumer(t, c, cfg)
 		time.Sleep(2 * time.Millisecond)
 		c.Links().Delay(co.ClientID(), "broker-a", 2*time.Second)
 		time.Sleep(time.Second)
@@ -203,14 +204,14 @@ func TestNoHandlerGetsAPrefetchedLiteTopicThatArrivesAfterItsInvisibleTime(t *te
 }
 
 func TestALiteMessageThatCrashesEveryConsumerBecomesADeadLetter(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := liteBacklog(t, 5, 5)
 		p, q := newLitePopper(t, c), protocol.PopMessageRequest{MaxLiteTopics: 1, Prefetch: 4}
 		first, _ := p.pop(q)
 		require.Len(t, first, 5)
 		time.Sleep(30 * time.Second)
-		sender := producer(t, c, pocketmq.ProducerConfig{})
-		require.NoError(t, second(sender.Send(t.Context(), liteMessage("new", 0))))
+		sender := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		require.NoError(t, rig.ErrorOf(sender.Send(t.Context(), liteMessage("new", 0))))
 		time.Sleep(31 * time.Second)
 		for range 6 {
 			again, _ := p.pop(q)
@@ -225,19 +226,19 @@ func TestMembersWithSlowHandlersShareTheLiteTopics(t *testing.T) {
 	t.Parallel()
 	for _, batchSize := range []int{1, 32} {
 		t.Run(fmt.Sprint("BatchSize ", batchSize), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				const members, workers, rounds = 4, 2, 10
 				c := liteBacklog(t, members*workers*rounds, members*workers*rounds)
 				var calls [members]atomic.Int64
 				for i := range members {
-					cfg := liteConsumer(new(inbox))
+					cfg := liteConsumer(new(rig.Inbox))
 					cfg.Concurrency, cfg.BatchSize = workers, batchSize
 					cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error {
 						time.Sleep(time.Second)
 						calls[i].Add(1)
 						return nil
 					}
-					consumer(t, c, cfg)
+					rig.Consumer(t, c, cfg)
 				}
 				time.Sleep(rounds*time.Second + 500*time.Millisecond)
 				for i := range members {
@@ -250,25 +251,25 @@ func TestMembersWithSlowHandlersShareTheLiteTopics(t *testing.T) {
 }
 
 func TestALiteTopicsNextMessageWaitsForNoDeferredAcknowledgement(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
-		sender := producer(t, c, pocketmq.ProducerConfig{})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
+		sender := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for n := range 200 {
-			require.NoError(t, second(sender.Send(t.Context(), liteMessage("key0", n))))
+			require.NoError(t, rig.ErrorOf(sender.Send(t.Context(), liteMessage("key0", n))))
 		}
-		var in inbox
+		var in rig.Inbox
 		cfg := liteConsumer(&in)
 		cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-			in.put("", msgs)
+			in.Put("", msgs)
 			offset := int(msgs[0].QueueOffset)
 			if msgs[0].LiteTopic == "key0" && offset%10 == 0 { // nothing waits for its acknowledgement
-				assert.NoError(t, second(sender.Send(ctx, liteMessage(fmt.Sprint("single", offset), 0))))
+				assert.NoError(t, rig.ErrorOf(sender.Send(ctx, liteMessage(fmt.Sprint("single", offset), 0))))
 				time.Sleep(time.Microsecond)
 			}
 			return nil
 		}
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		time.Sleep(4 * time.Millisecond)
-		assert.Equal(t, 220, len(in.arrivals()))
+		assert.Equal(t, 220, len(in.Arrivals()))
 	})
 }

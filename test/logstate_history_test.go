@@ -28,6 +28,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // TestLogStateHistories is the suite of all state derived from the log. Each seed sends
@@ -57,7 +58,7 @@ type stateHistory struct {
 	cfg      pocketmq.ClusterConfig
 	c        *pocketmq.Cluster
 	p        *pocketmq.Producer
-	events   eventLog
+	events   rig.EventLog
 	members  int64
 	failover bool
 	synced   bool // a power loss takes nothing back
@@ -76,11 +77,11 @@ func newStateHistory(t *testing.T, rec *testenv.Run, flush pocketmq.FlushMode) *
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
 	h.cfg = pocketmq.ClusterConfig{
-		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1, "popped": 2}, Groups: pair(int(h.members-1), cfg),
+		Logger: rec.Logger(), OnEvent: h.events.Add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1, "popped": 2}, Groups: rig.Pair(int(h.members-1), cfg),
 		Timings: pocketmq.Timings{TransactionScan: 3 * time.Second, TransactionImmunity: 2 * time.Second, DelayLevels: []time.Duration{time.Second, 5 * time.Second, time.Minute, time.Hour}},
 	}
-	h.c = run(t, h.cfg)
-	h.p = producer(t, h.c, pocketmq.ProducerConfig{Group: "shop", Retries: -1, CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+	h.c = rig.Run(t, h.cfg)
+	h.p = rig.Producer(t, h.c, pocketmq.ProducerConfig{Group: "shop", Retries: -1, CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		return h.expected[string(m.Body)].decision, nil
@@ -131,7 +132,7 @@ func (h *stateHistory) runWorkload(seed uint64) {
 }
 
 func (h *stateHistory) send(rng *rand.Rand, id string, recalls *sync.WaitGroup) {
-	ctx, m := h.t.Context(), text("T", "%s", id)
+	ctx, m := h.t.Context(), rig.Text("T", "%s", id)
 	e := expectation{max: 1}
 	switch rng.IntN(6) {
 	case 0:
@@ -226,7 +227,7 @@ func (h *stateHistory) read() {
 		if !h.failover && b.ID() != 0 {
 			continue
 		}
-		conn, synced := dialMember(h.t, h.c, "broker-a", b.ID()), b.Status().SyncedPosition
+		conn, synced := rig.DialMember(h.t, h.c, "broker-a", b.ID()), b.Status().SyncedPosition
 		for more := true; more; {
 			resp, err := conn.PullMessage(h.t.Context(), &protocol.PullMessageRequest{Group: "probe", Topic: "T", Offset: h.next, MaxMessages: 32, HasExpression: true, Expression: "*"})
 			if err != nil || resp.Code != protocol.Success {
@@ -261,8 +262,8 @@ func (h *stateHistory) checkDeliveries() {
 
 // checkProgress continues the group of a popHistory.
 func (h *stateHistory) checkProgress() {
-	reader := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("popped"), Pop: true, Orderly: popsInOrder(h.rec.Seed)}
-	progressPhase{c: h.c, readers: []pocketmq.ConsumerConfig{reader}, topic: "popped", retention: stateHistoryRetention}.run(h.t, h.rec)
+	reader := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("popped"), Pop: true, Orderly: popsInOrder(h.rec.Seed)}
+	rig.ProgressPhase{Cluster: h.c, Readers: []pocketmq.ConsumerConfig{reader}, Topic: "popped", Retention: stateHistoryRetention}.Run(h.t, h.rec)
 }
 
 // checkStates leaves entries of every machine open and closed, and compares the members.
@@ -273,11 +274,11 @@ func (h *stateHistory) checkStates() {
 			m.Topic, m.Body = "T", []byte("last")
 			_, err := h.p.Send(t.Context(), &m)
 			require.NoError(t, err)
-			_, err = h.p.SendInTransaction(t.Context(), text("T", "last"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionState(i % 3), nil })
+			_, err = h.p.SendInTransaction(t.Context(), rig.Text("T", "last"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionState(i % 3), nil })
 			require.NoError(t, err)
 		}
 		for range 6 {
-			_, err := h.p.Send(t.Context(), text("popped", "last"))
+			_, err := h.p.Send(t.Context(), rig.Text("popped", "last"))
 			require.NoError(t, err)
 		}
 		p := rawPopper{t, newRawPopper(t, h.c).conn, "popped"}
@@ -306,7 +307,7 @@ func (h *stateHistory) checkStates() {
 		}
 	}
 	assert.Equal(t, 2, ofTimers)
-	stop(t, h.c)
+	rig.Stop(t, h.c)
 	want := loadState(t, members[0], nil)
 	for _, b := range members {
 		live := readSnapshot(t, b.Dir())

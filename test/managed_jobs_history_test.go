@@ -16,6 +16,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // managedJobs is a workload of the histories: a pool whose jobs are cancelled or run early. By the
@@ -44,7 +45,7 @@ func startManagedJobs(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end t
 	h := &managedJobs{t: t, c: c, rec: rec}
 	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: managedName, ReadQueues: 2}))
 	h.cfg = pocketmq.ConsumerConfig{
-		Group: managedName, Subscriptions: all(managedName), From: pocketmq.FromFirstOffset, MaxReconsume: 1000, Handler: pocketmq.EachMessage(h.handle),
+		Group: managedName, Subscriptions: rig.All(managedName), From: pocketmq.FromFirstOffset, MaxReconsume: 1000, Handler: pocketmq.EachMessage(h.handle),
 	}
 	switch rec.Seed % 7 {
 	case 1, 3, 5:
@@ -52,8 +53,8 @@ func startManagedJobs(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end t
 	case 0, 2:
 		h.cfg.Pop, h.cfg.InvisibleDuration = true, 5*time.Second
 	}
-	h.consumer = consumer(t, c, h.cfg)
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: -1}) // a repeated send could follow the cancellation
+	h.consumer = rig.Consumer(t, c, h.cfg)
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: -1}) // a repeated send could follow the cancellation
 	h.wg.Go(func() {
 		for rng := rand.New(rand.NewPCG(rec.Seed, 70)); time.Now().Before(end); pauseOnGrid(rng, 2) {
 			h.send(p, rng)

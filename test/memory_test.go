@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // reachableHeap returns the bytes of reachable objects. The second collection empties the pools.
@@ -31,7 +32,7 @@ func TestATableTakesItsDataAnd120BytesPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // not parallel: it measures the heap
 		keys := testenv.Size(20_000, 1_000_000)
 		c := tableCluster(t, pocketmq.ClusterConfig{}, 1)
-		p, value := producer(t, c, pocketmq.ProducerConfig{}), bytes.Repeat([]byte("v"), 100)
+		p, value := rig.Producer(t, c, pocketmq.ProducerConfig{}), bytes.Repeat([]byte("v"), 100)
 		write := func(n int, tombstone bool) {
 			for first := 0; first < n; first += 500 {
 				batch := make([]*pocketmq.Message, 500)
@@ -66,17 +67,17 @@ func TestATableTakesItsDataAnd120BytesPerKey(t *testing.T) {
 }
 
 func TestDeletedNamesLeaveNothingInTheOffsetsFile(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
-		p, in := producer(t, c, pocketmq.ProducerConfig{}), new(inbox)
-		stays := consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LightParent: "T", Handler: in.handler("")})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
+		p, in := rig.Producer(t, c, pocketmq.ProducerConfig{}), new(rig.Inbox)
+		stays := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), LightParent: "T", Handler: in.Handler("")})
 		for i := range 3 {
 			name := fmt.Sprint("gone", i)
 			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: name, ReadQueues: 1}))
 			require.NoError(t, stays.Subscribe(t.Context(), name, pocketmq.Filter{}))
 			require.NoError(t, stays.Subscribe(t.Context(), "%LMQ%"+name, pocketmq.Filter{}))
-			leaves := consumer(t, c, pocketmq.ConsumerConfig{Group: name, Subscriptions: all("T"), Handler: in.handler("")})
+			leaves := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: name, Subscriptions: rig.All("T"), Handler: in.Handler("")})
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: name, Body: []byte("x"), LightQueues: []string{"%LMQ%" + name}})
 			require.NoError(t, err)
 			time.Sleep(10 * time.Second)
@@ -89,7 +90,7 @@ func TestDeletedNamesLeaveNothingInTheOffsetsFile(t *testing.T) {
 			require.NoError(t, stays.Unsubscribe(t.Context(), "%LMQ%"+name))
 		}
 		time.Sleep(2 * time.Minute)
-		stop(t, c)
+		rig.Stop(t, c)
 		content, err := os.ReadFile(filepath.Join(dir, "a-0", "config", "consumerOffset.json"))
 		require.NoError(t, err)
 		assert.NotContains(t, string(content), "gone")
@@ -97,12 +98,12 @@ func TestDeletedNamesLeaveNothingInTheOffsetsFile(t *testing.T) {
 }
 
 func TestAProducerForgetsTheRoutesOfDeletedTopics(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func() {
 			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "gone"}))
-			_, err := p.Send(t.Context(), text("gone", "x"))
+			_, err := p.Send(t.Context(), rig.Text("gone", "x"))
 			require.NoError(t, err)
 		}
 		send()
@@ -117,10 +118,10 @@ func TestAProducerForgetsTheRoutesOfDeletedTopics(t *testing.T) {
 }
 
 func TestALateCommitLeavesNoOffsetBeyondADeletedLightQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a")})
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}))
-		broker := dial(t, c, "a")
+		broker := rig.Dial(t, c, "a")
 		_, err := broker.UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "%LMQ%gone", Offset: 1})
 		require.NoError(t, err)
 		got, err := broker.QueryConsumerOffset(t.Context(), &protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "%LMQ%gone"})

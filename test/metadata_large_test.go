@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/migrate"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // manyOffsets returns a cluster's directory in which broker-a/0 has n offsets with the longest names. About 50,000 fill a frame.
@@ -42,22 +43,22 @@ func useManyOffsets(t *testing.T, n int, over pocketmq.Transport, timings pocket
 	var c *pocketmq.Cluster
 	hasAll := func(c *pocketmq.Cluster, id int64) bool {
 		last := &protocol.QueryConsumerOffsetRequest{Group: strings.Repeat("g", 240), Topic: fmt.Sprintf("%%LMQ%%%0120d", n-1), CommittedOnly: true}
-		conn := dialMember(t, c, "broker-a", id)
+		conn := rig.DialMember(t, c, "broker-a", id)
 		defer conn.Close()
-		return second(conn.QueryConsumerOffset(ctx, last)) == nil
+		return rig.ErrorOf(conn.QueryConsumerOffset(ctx, last)) == nil
 	}
 	measure("replication", func() {
-		c = run(t, pocketmq.ClusterConfig{Dir: dir, Transport: over, Timings: timings, Groups: pair(1, broker), Topics: map[string]int{"T": 1, "filler": 1}})
+		c = rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Transport: over, Timings: timings, Groups: rig.Pair(1, broker), Topics: map[string]int{"T": 1, "filler": 1}})
 		require.Eventually(t, func() bool { return hasAll(c, 1) }, time.Minute, 10*time.Millisecond)
 	})
-	fillLog(t, c)
-	replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+	rig.FillLog(t, c)
+	rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
 	require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
 	require.Eventually(t, func() bool { return c.Broker("broker-a", 1).Status().MinPosition > 1 }, time.Minute, 100*time.Millisecond, "the slave deletes files")
-	commitAtMember(t, c, 0, 1)
-	commitAtMember(t, c, 0, 9)
+	rig.CommitAtMember(t, c, 0, 1)
+	rig.CommitAtMember(t, c, 0, 9)
 	measure("handover", func() { require.NoError(t, c.Elect(ctx, "broker-a", 1)) })
-	assert.EqualValues(t, 9, committedOn(c, 1, "g"))
+	assert.EqualValues(t, 9, rig.CommittedOn(c, 1, "g"))
 
 	backup := filepath.Join(t.TempDir(), "backup")
 	measure("backup", func() {
@@ -65,21 +66,21 @@ func useManyOffsets(t *testing.T, n int, over pocketmq.Transport, timings pocket
 		require.NoError(t, err)
 	})
 	require.NoError(t, c.Admin().CloneOffsets(ctx, "g", "h", ""))
-	assert.EqualValues(t, 9, committedOn(c, 1, "h"))
-	target := run(t, pocketmq.ClusterConfig{})
+	assert.EqualValues(t, 9, rig.CommittedOn(c, 1, "h"))
+	target := rig.Run(t, pocketmq.ClusterConfig{})
 	measure("migrate", func() {
 		_, err := migrate.Run(ctx, migrate.Endpoint(c), migrate.Endpoint(target), migrate.Options{Topics: []string{"T"}})
 		require.NoError(t, err)
 	})
-	assert.EqualValues(t, 9, committedOn(target, 0, "g"))
-	stop(t, c)
-	restored := run(t, pocketmq.ClusterConfig{Dir: backup})
+	assert.EqualValues(t, 9, rig.CommittedOn(target, 0, "g"))
+	rig.Stop(t, c)
+	restored := rig.Run(t, pocketmq.ClusterConfig{Dir: backup})
 	assert.True(t, hasAll(restored, 0))
-	assert.EqualValues(t, 9, committedOn(restored, 0, "g"))
+	assert.EqualValues(t, 9, rig.CommittedOn(restored, 0, "g"))
 }
 
 func TestOffsetsNeedNotFitInOneFrame(t *testing.T) {
-	skipUnlessLong(t)
+	rig.SkipUnlessLong(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		useManyOffsets(t, 50_000, remoting.NewTransport("127.0.0.1", pipenet.New()), pocketmq.Timings{}, func(_ string, do func()) { do() })

@@ -14,29 +14,17 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
-
-// tablesAt returns the topics, groups and offsets of a member of broker-a, with their subscriptions.
-func tablesAt(t *testing.T, c *pocketmq.Cluster, id int64) []any {
-	t.Helper()
-	conn := dialMember(t, c, "broker-a", id)
-	topics, err := conn.GetAllTopicConfig(t.Context(), &protocol.GetAllTopicConfigRequest{WithIncarnations: true})
-	require.NoError(t, err)
-	groups, err := conn.GetAllGroupConfig(t.Context(), &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
-	require.NoError(t, err)
-	offsets, err := conn.GetAllConsumerOffset(t.Context(), &protocol.GetAllConsumerOffsetRequest{})
-	require.NoError(t, err)
-	return []any{topics.Topics, groups.Groups, offsets.Offsets, offsets.Resets}
-}
 
 func TestTheLogAloneBringsEachChangeToASlaveAndToItsRestart(t *testing.T) {
 	t.Parallel()
-	for name, groups := range map[string][]pocketmq.BrokerGroup{"pair": pair(1, pocketmq.BrokerConfig{}), "failover": trio()} {
+	for name, groups := range map[string][]pocketmq.BrokerGroup{"pair": rig.Pair(1, pocketmq.BrokerConfig{}), "failover": rig.Trio()} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Timings: pocketmq.Timings{OffsetPersist: time.Hour}})
-				ctx, a, q := t.Context(), c.Admin(), queue("T", "broker-a", 0)
-				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Timings: pocketmq.Timings{OffsetPersist: time.Hour}})
+				ctx, a, q := t.Context(), c.Admin(), rig.Queue("T", "broker-a", 0)
+				rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
 				time.Sleep(10 * time.Second)
 				c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Err: errors.New("only the log")})
 				for _, file := range []string{"topics", "subscriptionGroup", "consumerOffset"} { // the slave can save none
@@ -48,7 +36,7 @@ func TestTheLogAloneBringsEachChangeToASlaveAndToItsRestart(t *testing.T) {
 					func() error { return a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", RetryQueues: 2}) },
 					func() error { return a.CreateSubscription(ctx, "g", "U") },
 					func() error { return a.SetOffset(ctx, "g", q, 7) },
-					func() error { return a.SetOffset(ctx, "g", queue("U", "broker-a", 1), 0) },
+					func() error { return a.SetOffset(ctx, "g", rig.Queue("U", "broker-a", 1), 0) },
 					func() error { return a.CloneOffsets(ctx, "g", "h", "") },
 					func() error { return a.DeleteSubscription(ctx, "h", "U") },
 					func() error { return a.DeleteTopic(ctx, "U") },
@@ -57,12 +45,12 @@ func TestTheLogAloneBringsEachChangeToASlaveAndToItsRestart(t *testing.T) {
 				} {
 					require.NoError(t, change(), "change %d", i)
 					time.Sleep(time.Second)
-					want := tablesAt(t, c, 0)
-					require.Equal(t, want, tablesAt(t, c, 1), "change %d", i)
+					want := rig.TablesAt(t, c, 0)
+					require.Equal(t, want, rig.TablesAt(t, c, 1), "change %d", i)
 					require.NoError(t, c.Kill("broker-a", 1))
 					require.NoError(t, c.Restart(ctx, "broker-a", 1))
 					time.Sleep(3 * time.Second)
-					require.Equal(t, want, tablesAt(t, c, 1), "change %d, after a crash", i)
+					require.Equal(t, want, rig.TablesAt(t, c, 1), "change %d, after a crash", i)
 				}
 			})
 		})
@@ -70,8 +58,8 @@ func TestTheLogAloneBringsEachChangeToASlaveAndToItsRestart(t *testing.T) {
 }
 
 func TestASlaveCopiesTheSettingsThatItsMasterCouldNotLog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := withSlaves(1)
+	rig.Bubble(t, func(t *testing.T) {
+		cfg := rig.WithSlaves(1)
 		cfg.Dir = t.TempDir()
 		began := time.Now()
 		cfg.Groups[0].Config.FreeBytes = func(string) (int64, error) {
@@ -80,46 +68,46 @@ func TestASlaveCopiesTheSettingsThatItsMasterCouldNotLog(t *testing.T) {
 			}
 			return 1 << 40, nil
 		}
-		c := run(t, cfg)
-		fillT(t, c, 0, 3)
+		c := rig.Run(t, cfg)
+		rig.FillT(t, c, 0, 3)
 		time.Sleep(2 * time.Minute)
 		end := c.Broker("broker-a", 0).Status().WrittenPosition
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", RetryQueues: 2}))
 		time.Sleep(15 * time.Second)
 		require.Equal(t, end, c.Broker("broker-a", 0).Status().WrittenPosition)
-		assert.Equal(t, tablesAt(t, c, 0), tablesAt(t, c, 1))
+		assert.Equal(t, rig.TablesAt(t, c, 0), rig.TablesAt(t, c, 1))
 	})
 }
 
 func TestAReplayRepairsLostTablesWithoutASlave(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, pair(1, pocketmq.BrokerConfig{}))
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
-		configure(t, c)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, rig.Pair(1, pocketmq.BrokerConfig{}))
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+		rig.Configure(t, c)
 		require.NoError(t, c.Kill("broker-a", 1))
 		require.NoError(t, c.Broker("broker-a", 0).Close())
 		for _, file := range []string{"topics.json", "topics.json.bak", "subscriptionGroup.json", "subscriptionGroup.json.bak"} {
 			require.NoError(t, os.RemoveAll(filepath.Join(c.Broker("broker-a", 0).Dir(), "config", file)))
 		}
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		requireConfigured(t, c)
+		rig.RequireConfigured(t, c)
 	})
 }
 
 func TestASubscriptionOfALargeGroupSurvivesAPowerLossAtOnce(t *testing.T) {
 	t.Parallel()
-	for name, groups := range map[string][]pocketmq.BrokerGroup{"lone": pair(0, pocketmq.BrokerConfig{}), "pair": pair(1, pocketmq.BrokerConfig{})} {
+	for name, groups := range map[string][]pocketmq.BrokerGroup{"lone": rig.Pair(0, pocketmq.BrokerConfig{}), "pair": rig.Pair(1, pocketmq.BrokerConfig{})} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				var declared []string
 				for i := range 300 {
 					declared = append(declared, fmt.Sprint("other", i))
 				}
-				c := run(t, pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Subscriptions: map[string][]string{"g": declared}})
-				fillT(t, c, 0, 3)
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Subscriptions: map[string][]string{"g": declared}})
+				rig.FillT(t, c, 0, 3)
 				time.Sleep(10100 * time.Millisecond)
 				before := c.Broker("broker-a", 0).Metrics().Store.LogBytes
-				pullAt(t, dial(t, c, "broker-a"), "g", 0)
+				pullAt(t, rig.Dial(t, c, "broker-a"), "g", 0)
 				synctest.Wait()
 				assert.Less(t, c.Broker("broker-a", 0).Metrics().Store.LogBytes-before, int64(1<<10), "the record has only the new subscription")
 				require.NoError(t, c.PowerOff("broker-a", 0))
@@ -131,30 +119,30 @@ func TestASubscriptionOfALargeGroupSurvivesAPowerLossAtOnce(t *testing.T) {
 }
 
 func TestABackupHasASubscriptionThatAFullDiskHasNotSaved(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, nil)
-		fillT(t, c, 0, 3)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, nil)
+		rig.FillT(t, c, 0, 3)
 		time.Sleep(10 * time.Second)
 		require.NoError(t, c.FullDisk("broker-a", 0, true))
-		pullAt(t, dial(t, c, "broker-a"), "g", 0)
+		pullAt(t, rig.Dial(t, c, "broker-a"), "g", 0)
 		dir := filepath.Join(t.TempDir(), "backup")
 		require.NoError(t, c.Backup(t.Context(), dir))
-		restored := run(t, pocketmq.ClusterConfig{Dir: dir})
+		restored := rig.Run(t, pocketmq.ClusterConfig{Dir: dir})
 		assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T", Backlog: 3}}, subscriptionsOf(t, restored.Admin(), "g"))
 	})
 }
 
 func TestACommitAtASlaveDoesNotReviveADeletedSubscription(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, withSlaves(1))
-		fillT(t, c, 0, 50)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, rig.WithSlaves(1))
+		rig.FillT(t, c, 0, 50)
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
-		commitAtMember(t, c, 0, 5)
+		rig.CommitAtMember(t, c, 0, 5)
 		time.Sleep(15 * time.Second)
-		links(t, c).Cut("broker-a/0", "broker-a/1")
+		rig.Links(t, c).Cut("broker-a/0", "broker-a/1")
 		require.NoError(t, c.Admin().DeleteSubscription(t.Context(), "g", "T"))
-		commitAtMember(t, c, 1, 10)
-		links(t, c).HealAll()
+		rig.CommitAtMember(t, c, 1, 10)
+		rig.Links(t, c).HealAll()
 		time.Sleep(time.Minute)
 		assert.Empty(t, subscriptionsOf(t, c.Admin(), "g"))
 	})

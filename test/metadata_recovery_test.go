@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,21 +14,11 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
-// removeAtMember removes the files that match a pattern in the directory of a member of broker-a.
-func removeAtMember(t *testing.T, c *pocketmq.Cluster, id int64, pattern string) {
-	t.Helper()
-	files, err := filepath.Glob(filepath.Join(c.Broker("broker-a", id).Dir(), pattern))
-	require.NoError(t, err)
-	require.NotEmpty(t, files)
-	for _, file := range files {
-		require.NoError(t, os.RemoveAll(file))
-	}
-}
-
 func hasTopicAt(t *testing.T, c *pocketmq.Cluster, id int64, topic string) bool {
-	_, err := dialMember(t, c, "broker-a", id).GetTopicConfig(t.Context(), &protocol.GetTopicConfigRequest{Topic: topic})
+	_, err := rig.DialMember(t, c, "broker-a", id).GetTopicConfig(t.Context(), &protocol.GetTopicConfigRequest{Topic: topic})
 	return err == nil
 }
 
@@ -39,17 +27,17 @@ func TestTheLastRequestSavesAllDeferredSubscriptions(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{200, 300} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := durable(t, nil)
-				fillT(t, c, 0, 3)
-				conn := dial(t, c, "broker-a")
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.RunDurable(t, nil)
+				rig.FillT(t, c, 0, 3)
+				conn := rig.Dial(t, c, "broker-a")
 				for i := range n {
 					_, err := protocol.Call(t.Context(), protocol.FromBrokerConn(conn), &protocol.UpdateSubscriptionRequest{
 						Group: "g", Topic: fmt.Sprint("topic", i), State: protocol.SubscriptionActive, Deferred: i < n-1})
 					require.NoError(t, err)
 				}
 				count := func() int {
-					all, err := dial(t, c, "broker-a").GetAllGroupConfig(t.Context(), &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
+					all, err := rig.Dial(t, c, "broker-a").GetAllGroupConfig(t.Context(), &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
 					require.NoError(t, err)
 					for _, g := range all.Groups {
 						if g.Name == "g" {
@@ -71,70 +59,70 @@ func TestARestoreDoesNotRepeatAnOldReset(t *testing.T) {
 	t.Parallel()
 	for name, pattern := range map[string]string{"empty directory": "*", "lost file": "config/consumerOffset.json*"} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := durable(t, pair(1, pocketmq.BrokerConfig{}))
-				fillT(t, c, 0, 50)
-				configure(t, c) // resets g to 5
-				pullAt(t, dial(t, c, "broker-a"), "g", 0)
-				commitAtMember(t, c, 0, 40)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.RunDurable(t, rig.Pair(1, pocketmq.BrokerConfig{}))
+				rig.FillT(t, c, 0, 50)
+				rig.Configure(t, c) // resets g to 5
+				pullAt(t, rig.Dial(t, c, "broker-a"), "g", 0)
+				rig.CommitAtMember(t, c, 0, 40)
 				time.Sleep(time.Minute)
-				require.EqualValues(t, 40, committedOn(c, 1, "g"))
+				require.EqualValues(t, 40, rig.CommittedOn(c, 1, "g"))
 				require.NoError(t, c.Kill("broker-a", 0))
-				removeAtMember(t, c, 0, pattern)
+				rig.RemoveAtMember(t, c, 0, pattern)
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 				time.Sleep(time.Minute)
-				assert.EqualValues(t, 40, committedOn(c, 0, "g"), "master")
-				assert.EqualValues(t, 40, committedOn(c, 1, "g"), "slave")
+				assert.EqualValues(t, 40, rig.CommittedOn(c, 0, "g"), "master")
+				assert.EqualValues(t, 40, rig.CommittedOn(c, 1, "g"), "slave")
 			})
 		})
 	}
 }
 
 func TestARestoredLogDoesNotRepeatOldDeletions(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, pair(1, pocketmq.BrokerConfig{}))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, rig.Pair(1, pocketmq.BrokerConfig{}))
 		ctx, a := t.Context(), c.Admin()
 		create := func() {
 			require.NoError(t, a.CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", ReadQueues: 3}))
 			require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", RetryQueues: 2}))
 		}
-		fillT(t, c, 0, 3)
+		rig.FillT(t, c, 0, 3)
 		create()
 		require.NoError(t, a.DeleteTopic(ctx, "U"))
 		require.NoError(t, a.DeleteGroup(ctx, "g"))
 		time.Sleep(time.Minute)
 		require.NoError(t, c.Kill("broker-a", 1))
 		require.NoError(t, c.Kill("broker-a", 0))
-		removeAtMember(t, c, 0, "*")
+		rig.RemoveAtMember(t, c, 0, "*")
 		require.NoError(t, c.Restart(ctx, "broker-a", 0))
 		require.ErrorContains(t, a.CreateTopic(ctx, pocketmq.TopicConfig{Name: "U", ReadQueues: 3}), "start its slaves")
 		require.NoError(t, c.Restart(ctx, "broker-a", 1))
-		awaitGroup(t, c)
+		rig.AwaitGroup(t, c)
 		create()
 		time.Sleep(time.Minute)
-		require.Len(t, contentAt(t, c, 0), 3)
+		require.Len(t, rig.ContentAt(t, c, 0), 3)
 		assert.True(t, hasTopicAt(t, c, 0, "U"), "topic")
 		assert.Equal(t, 2, groupSettingsAt(t, c, "broker-a", 0, "g").RetryQueues, "group")
 	})
 }
 
 func TestATruncatedDeletionDoesNotHideLaterMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, duo(pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}))
-		fillT(t, c, 0, 3)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, rig.Duo(pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}))
+		rig.FillT(t, c, 0, 3)
 		time.Sleep(10 * time.Second)
-		links(t, c).Cut("broker-a/0", "broker-a/1")
+		rig.Links(t, c).Cut("broker-a/0", "broker-a/1")
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		require.Error(t, c.Admin().DeleteTopic(ctx, "T"))
 		require.NoError(t, c.Kill("broker-a", 0))
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 		time.Sleep(20 * time.Second)
 		require.Equal(t, pocketmq.RoleMaster, c.Broker("broker-a", 1).Role())
 		fault := c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Err: errors.New("the master dies before the first copy")})
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		awaitGroup(t, c)
-		fillT(t, c, 3, 3)
+		rig.AwaitGroup(t, c)
+		rig.FillT(t, c, 3, 3)
 		require.NoError(t, c.Kill("broker-a", 1))
 		time.Sleep(20 * time.Second)
 		require.Equal(t, pocketmq.RoleMaster, c.Broker("broker-a", 0).Role())
@@ -147,35 +135,35 @@ func TestATruncatedDeletionDoesNotHideLaterMessages(t *testing.T) {
 }
 
 func TestAReplayDoesNotRepeatADeletionAfterALostOffsetFile(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, nil)
-		fillT(t, c, 0, 10)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, nil)
+		rig.FillT(t, c, 0, 10)
 		for range 5 {
-			configure(t, c)
+			rig.Configure(t, c)
 		}
 		require.NoError(t, c.Admin().DeleteGroup(t.Context(), "g"))
 		for _, pattern := range []string{"config/consumerOffset.json*", "state/snapshot"} {
-			configure(t, c)
+			rig.Configure(t, c)
 			require.NoError(t, c.Broker("broker-a", 0).Close())
-			removeAtMember(t, c, 0, pattern)
+			rig.RemoveAtMember(t, c, 0, pattern)
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		}
-		assert.EqualValues(t, 5, committedOn(c, 0, "g"))
+		assert.EqualValues(t, 5, rig.CommittedOn(c, 0, "g"))
 	})
 }
 
 // The fault stands in for a custom transport without Handle.
 func TestASlaveWithoutSnapshotRequestsGetsAConfiguredTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, pair(1, pocketmq.BrokerConfig{}))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, rig.Pair(1, pocketmq.BrokerConfig{}))
 		c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Err: protocol.Errorf(protocol.RequestCodeNotSupported, "no Handle")})
-		fillT(t, c, 0, 3)
+		rig.FillT(t, c, 0, 3)
 		time.Sleep(10 * time.Second)
 		require.NoError(t, c.Kill("broker-a", 1))
 		for range 5 { // each epoch delays the slave's log
 			require.NoError(t, c.Broker("broker-a", 0).Close())
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-			fillT(t, c, 0, 1)
+			rig.FillT(t, c, 0, 1)
 		}
 		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "T"))
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
@@ -197,8 +185,8 @@ func TestAnUnloggedTopicDoesNotKeepTheDiskFull(t *testing.T) {
 			eachPendingKind(t, func(t *testing.T, k pendingKind) {
 				const minFree = 1 << 20
 				var tight atomic.Bool
-				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1},
-					Groups: duo(pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10, MinFreeBytes: minFree, FreeBytes: func(dir string) (int64, error) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1},
+					Groups: rig.Duo(pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10, MinFreeBytes: minFree, FreeBytes: func(dir string) (int64, error) {
 						if tight.Load() && strings.Contains(dir, "broker-a-0") {
 							return minFree / 3, nil
 						}
@@ -206,27 +194,27 @@ func TestAnUnloggedTopicDoesNotKeepTheDiskFull(t *testing.T) {
 					}})})
 				require.NoError(t, c.Kill("broker-a", 1))
 				time.Sleep(time.Minute)
-				k.send(t, c, text("T", "pending"))
-				fillLog(t, c)
+				k.send(t, c, rig.Text("T", "pending"))
+				rig.FillLog(t, c)
 				tight.Store(true)
 				time.Sleep(15 * time.Second)
 				if create {
 					t.Log(c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 1}))
 				}
 				time.Sleep(32 * time.Minute)
-				assert.Equal(t, []string{"pending"}, contentAt(t, c, 0), "the record that releases the pin")
+				assert.Equal(t, []string{"pending"}, rig.ContentAt(t, c, 0), "the record that releases the pin")
 			})
 		})
 	}
 }
 
 func TestAnAdminChangeSurvivesAPowerLossOfTheWholeGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, duo(pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}))
-		fillT(t, c, 0, 10)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, rig.Duo(pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}))
+		rig.FillT(t, c, 0, 10)
 		require.NoError(t, c.Elect(t.Context(), "broker-a", 1))
 		time.Sleep(10100 * time.Millisecond)
-		configure(t, c)
+		rig.Configure(t, c)
 		time.Sleep(50 * time.Millisecond)
 		require.True(t, hasTopicAt(t, c, 0, "empty"))
 		for id := range int64(2) {
@@ -238,24 +226,24 @@ func TestAnAdminChangeSurvivesAPowerLossOfTheWholeGroup(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.NoError(t, c.ElectUnclean(t.Context(), "broker-a", 0)) // no log is known to be whole
 		time.Sleep(time.Minute)
-		assert.True(t, hasTopicAt(t, c, masterOf(c), "empty"), "topic")
-		assert.Equal(t, 2, groupSettingsAt(t, c, "broker-a", masterOf(c), "g").RetryQueues, "group")
+		assert.True(t, hasTopicAt(t, c, rig.MasterOf(c), "empty"), "topic")
+		assert.Equal(t, 2, groupSettingsAt(t, c, "broker-a", rig.MasterOf(c), "g").RetryQueues, "group")
 	})
 }
 
 func TestAStaleSlaveDoesNotUndoWhatAReplayHasRepaired(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, pair(1, pocketmq.BrokerConfig{}))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, rig.Pair(1, pocketmq.BrokerConfig{}))
 		ctx, a := t.Context(), c.Admin()
-		fillT(t, c, 0, 10)
-		configure(t, c)
+		rig.FillT(t, c, 0, 10)
+		rig.Configure(t, c)
 		time.Sleep(time.Minute)
 		require.NoError(t, c.Kill("broker-a", 1))
 		require.NoError(t, a.DeleteTopic(ctx, "empty"))
 		require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", RetryQueues: 5}))
 		require.NoError(t, c.Broker("broker-a", 0).Close())
-		removeAtMember(t, c, 0, "config/topics.json*")
-		removeAtMember(t, c, 0, "config/subscriptionGroup.json*")
+		rig.RemoveAtMember(t, c, 0, "config/topics.json*")
+		rig.RemoveAtMember(t, c, 0, "config/subscriptionGroup.json*")
 		require.NoError(t, c.Restart(ctx, "broker-a", 0))
 		require.False(t, hasTopicAt(t, c, 0, "empty"))
 		require.NoError(t, c.Restart(ctx, "broker-a", 1))

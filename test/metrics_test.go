@@ -18,17 +18,18 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func oneQueueOfOrders(t *testing.T) (*pocketmq.Cluster, *pocketmq.Broker) {
-	c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
+	c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
 	return c, c.Broker("broker-a", 0)
 }
 
 func publishOrders(t *testing.T, c *pocketmq.Cluster, n int) {
 	var msgs []*pocketmq.Message
 	for i := range n {
-		msgs = append(msgs, text("orders", "%d", i))
+		msgs = append(msgs, rig.Text("orders", "%d", i))
 	}
 	mqtest.Publish(t, c, msgs...)
 }
@@ -63,30 +64,30 @@ func requestsOf(list []pocketmq.RequestMetrics, code protocol.Code) pocketmq.Req
 // blockedConsumer starts a consumer of orders whose handlers wait for the returned function.
 func blockedConsumer(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig) (_ *pocketmq.Consumer, release func()) {
 	ctx, release := context.WithCancel(t.Context())
-	cfg.Subscriptions, cfg.From = all("orders"), pocketmq.FromFirstOffset
+	cfg.Subscriptions, cfg.From = rig.All("orders"), pocketmq.FromFirstOffset
 	cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error {
 		<-ctx.Done()
 		return nil
 	}
-	return consumer(t, c, cfg), release
+	return rig.Consumer(t, c, cfg), release
 }
 
 func TestMetricsCountSendsByTypeAndSize(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, b := oneQueueOfOrders(t)
-		ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+		ctx, p := t.Context(), rig.Producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
 		for _, m := range []pocketmq.Message{{}, {Body: make([]byte, 2000)}, {ShardingKey: "k"}, {DelayLevel: 18}, {Delay: time.Hour}} {
 			m.Topic, m.Body = "orders", append(m.Body, 'x')
 			_, err := p.Send(ctx, &m)
 			require.NoError(t, err)
 		}
-		_, err := p.SendBatch(ctx, []*pocketmq.Message{text("orders", "a"), text("orders", "b"), text("orders", "c")})
+		_, err := p.SendBatch(ctx, []*pocketmq.Message{rig.Text("orders", "a"), rig.Text("orders", "b"), rig.Text("orders", "c")})
 		require.NoError(t, err)
-		_, err = dial(t, c, "broker-a").SendMessage(ctx, &protocol.SendMessageRequest{Topic: "orders"})
+		_, err = rig.Dial(t, c, "broker-a").SendMessage(ctx, &protocol.SendMessageRequest{Topic: "orders"})
 		require.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
-		sleepUntil(b.Metrics().Started.Add(4 * time.Second))
+		rig.SleepUntil(b.Metrics().Started.Add(4 * time.Second))
 
-		got, err := dial(t, c, "broker-a").PullMessage(ctx, &protocol.PullMessageRequest{Group: "g", Topic: "orders", MaxMessages: 32, HasExpression: true, Expression: "*"})
+		got, err := rig.Dial(t, c, "broker-a").PullMessage(ctx, &protocol.PullMessageRequest{Group: "g", Topic: "orders", MaxMessages: 32, HasExpression: true, Expression: "*"})
 		require.NoError(t, err)
 		bytes := int64(len(slices.Concat(got.Records...)))
 
@@ -117,13 +118,13 @@ func TestMetricsCountSendsByTypeAndSize(t *testing.T) {
 }
 
 func TestMetricsCountEachTransactionOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, b := oneQueueOfOrders(t)
-		p := producer(t, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			return pocketmq.TransactionUnknown, nil
 		}})
 		for _, state := range []pocketmq.TransactionState{pocketmq.TransactionCommit, pocketmq.TransactionCommit, pocketmq.TransactionRollback, pocketmq.TransactionUnknown} {
-			_, _ = p.SendInTransaction(t.Context(), text("orders", "x"), func(context.Context) (pocketmq.TransactionState, error) { return state, nil })
+			_, _ = p.SendInTransaction(t.Context(), rig.Text("orders", "x"), func(context.Context) (pocketmq.TransactionState, error) { return state, nil })
 		}
 		synctest.Wait()
 		m := topicMetricsOf(b, "orders")
@@ -139,7 +140,7 @@ func TestMetricsCountEachTransactionOnce(t *testing.T) {
 }
 
 func TestMetricsSplitLagIntoInFlightAndReady(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, b := oneQueueOfOrders(t)
 		publishOrders(t, c, 10)
 		time.Sleep(time.Second)
@@ -163,10 +164,10 @@ func TestMetricsSplitLagIntoInFlightAndReady(t *testing.T) {
 }
 
 func TestMetricsHaveNothingInFlightWithoutAConsumer(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, b := oneQueueOfOrders(t)
 		publishOrders(t, c, 3)
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		_, err := conn.PullMessage(t.Context(), &protocol.PullMessageRequest{
 			Group: "g", Topic: "orders", Offset: 1, Commit: true, CommitOffset: 1, MaxMessages: 32, HasExpression: true, Expression: "*",
 		})
@@ -182,10 +183,10 @@ func TestMetricsCountRetriesAndDeadLetters(t *testing.T) {
 	t.Parallel()
 	for _, pop := range []bool{false, true} {
 		t.Run(fmt.Sprint("pop=", pop), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, b := oneQueueOfOrders(t)
-				co := consumer(t, c, pocketmq.ConsumerConfig{
-					Group: "g", Subscriptions: all("orders"), MaxReconsume: 2, Pop: pop,
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+					Group: "g", Subscriptions: rig.All("orders"), MaxReconsume: 2, Pop: pop,
 					Handler: func(_ context.Context, ms []*pocketmq.MessageExt) error {
 						if string(ms[0].Body) == "0" {
 							return errors.New("no")
@@ -210,11 +211,11 @@ func TestMetricsCountRetriesAndDeadLetters(t *testing.T) {
 }
 
 func TestMetricsFollowPoppedMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, b := oneQueueOfOrders(t)
 		ctx := t.Context()
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 1}))
-		co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("orders")})
+		co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("orders")})
 		require.NoError(t, err)
 		publishOrders(t, c, 5)
 		got, err := co.Receive(ctx, 3, 10*time.Second)
@@ -236,8 +237,8 @@ func TestMetricsFollowPoppedMessages(t *testing.T) {
 }
 
 func TestMetricsOfDeletedTopicsAndGroupsGoAway(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, Topics: map[string]int{"orders": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, Topics: map[string]int{"orders": 1}})
 		ctx := t.Context()
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Body: []byte("x"), LightQueues: []string{message.LightQueue("a"), message.LightQueue("b")}})
 		for _, group := range []string{"g", "h"} {
@@ -246,7 +247,7 @@ func TestMetricsOfDeletedTopicsAndGroupsGoAway(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		for id := range int64(2) {
 			for _, at := range [][2]string{{"g", "orders"}, {"h", "orders"}, {"h", "%LMQ%a"}, {"h", "%LMQ%b"}} {
-				_, err := dialMember(t, c, "broker-a", id).PullMessage(ctx, &protocol.PullMessageRequest{Group: at[0], Topic: at[1], MaxMessages: 1, HasExpression: true, Expression: "*"})
+				_, err := rig.DialMember(t, c, "broker-a", id).PullMessage(ctx, &protocol.PullMessageRequest{Group: at[0], Topic: at[1], MaxMessages: 1, HasExpression: true, Expression: "*"})
 				require.NoError(t, err)
 			}
 		}
@@ -274,17 +275,17 @@ func TestMetricsOfDeletedTopicsAndGroupsGoAway(t *testing.T) {
 }
 
 func TestMetricsTimeSendsAndShowConnections(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1, Config: pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}}},
 			Topics: map[string]int{"orders": 1},
 		})
-		ctx, p := t.Context(), producer(t, c, pocketmq.ProducerConfig{})
+		ctx, p := t.Context(), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		master, slave, server := c.Broker("broker-a", 0), c.Broker("broker-a", 1), c.NameServer(0)
 		require.NoError(t, c.Pause("broker-a", 1))
 		sent := make(chan error, 1)
 		go func() {
-			_, err := p.Send(ctx, text("orders", "x"))
+			_, err := p.Send(ctx, rig.Text("orders", "x"))
 			sent <- err
 		}()
 		time.Sleep(300 * time.Millisecond)
@@ -298,7 +299,7 @@ func TestMetricsTimeSendsAndShowConnections(t *testing.T) {
 		}, p.Metrics().Connections)
 
 		require.NoError(t, c.Kill("broker-a", 0))
-		_, err := p.Send(ctx, text("orders", "x"))
+		_, err := p.Send(ctx, rig.Text("orders", "x"))
 		require.Error(t, err)
 		m := p.Metrics()
 		assert.Equal(t, []int64{1, 1}, []int64{m.SendTime.Count, m.FailedTime.Count})

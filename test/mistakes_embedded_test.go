@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestAFeatureThatApacheLacksIsAWarningOnlyWhereOtherProgramsConnect(t *testing.T) {
@@ -21,8 +22,8 @@ func TestAFeatureThatApacheLacksIsAWarningOnlyWhereOtherProgramsConnect(t *testi
 		level           string
 	}
 	cases := map[string]cluster{"embedded": {level: "INFO"}, "frames": {frames: true, level: "WARN"}, "service": {service: true, level: "WARN"}}
-	eachInBubble(t, cases, func(t *testing.T, tc cluster) {
-		var log warningLines
+	rig.EachInBubble(t, cases, func(t *testing.T, tc cluster) {
+		var log rig.WarningLines
 		cfg := pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Logger: slog.New(slog.NewTextHandler(&log, nil))}
 		if tc.frames {
 			cfg.Transport = remoting.NewTransport("127.0.0.1", pipenet.New())
@@ -33,8 +34,8 @@ func TestAFeatureThatApacheLacksIsAWarningOnlyWhereOtherProgramsConnect(t *testi
 			require.NoError(t, c.StartService(t.Context(), start))
 		}
 		mqtest.Publish(t, c, liteMessage("a", 0))
-		consumer(t, c, liteConsumer(new(inbox)))
-		mqtest.Publish(t, c, text("T", "unnamed"))
+		rig.Consumer(t, c, liteConsumer(new(rig.Inbox)))
+		mqtest.Publish(t, c, rig.Text("T", "unnamed"))
 
 		assert.Regexp(t, "level="+tc.level+" .* mistake=light-queue", log.String())
 		assert.Regexp(t, "level=WARN .* mistake=no-lite-topic", log.String())

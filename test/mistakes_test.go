@@ -3,11 +3,9 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,37 +15,15 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
-// warningLines collects the log lines of level Warn and above.
-type warningLines struct {
-	mu    sync.Mutex
-	lines []string
-}
-
-func (w *warningLines) logger() *slog.Logger {
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn}))
-}
-
-func (w *warningLines) Write(b []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.lines = append(w.lines, string(b))
-	return len(b), nil
-}
-
-func (w *warningLines) String() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return strings.Join(w.lines, "")
-}
-
 func TestANameThatMatchesNoNodeIsReported(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		var log warningLines
-		c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Transport: over, Logger: log.logger()})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		var log rig.WarningLines
+		c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Transport: over, Logger: log.Logger()})
 		require.NoError(t, err)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Links().Cut("broker-b", p.ClientID())
 		c.Links().Delay("probe", "broker-a/1", time.Second)
 		c.Inject(pocketmq.Fault{Node: "ns-1", From: "nobody"}).Remove()
@@ -61,16 +37,16 @@ func TestANameThatMatchesNoNodeIsReported(t *testing.T) {
 			"name a broker group or one of ns-0, broker-a/0, broker-b/0, "+p.ClientID())
 		assert.Contains(t, log.String(), "one of ns-0, broker-a/0, broker-b/0")
 
-		assert.NoError(t, run(t, pocketmq.ClusterConfig{Transport: over}).CheckFaults(), "the next cluster on the transport")
+		assert.NoError(t, rig.Run(t, pocketmq.ClusterConfig{Transport: over}).CheckFaults(), "the next cluster on the transport")
 	})
 }
 
 func TestAFaultSelectsABrokerGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-ab"), Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-ab"), Topics: map[string]int{"T": 1}})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Node: "broker-a", Err: errors.New("injected")})
-		assert.ErrorContains(t, probeSend(dial(t, c, "broker-a"), "x"), "injected")
-		assert.NoError(t, probeSend(dial(t, c, "broker-ab"), "x"))
+		assert.ErrorContains(t, probeSend(rig.Dial(t, c, "broker-a"), "x"), "injected")
+		assert.NoError(t, probeSend(rig.Dial(t, c, "broker-ab"), "x"))
 
 		registered := c.Inject(pocketmq.Fault{Node: "ns-0", From: "broker-a"})
 		assert.NoError(t, registered.Wait(t.Context(), 1))
@@ -81,12 +57,12 @@ func TestTCPAddressInMemoryIsExplained(t *testing.T) {
 	t.Parallel()
 	for _, addr := range []string{"127.0.0.1:9876", "localhost:9876"} {
 		t.Run(addr, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: []string{addr}, Transport: pocketmq.InMemory()})
 				require.NoError(t, err)
 				defer p.Close()
 				if err = p.Start(t.Context()); err == nil {
-					_, err = p.Send(t.Context(), text("T", "x"))
+					_, err = p.Send(t.Context(), rig.Text("T", "x"))
 				}
 				assert.ErrorContains(t, err, "for a TCP address use pocketmq.TCP")
 			})
@@ -95,11 +71,11 @@ func TestTCPAddressInMemoryIsExplained(t *testing.T) {
 }
 
 func TestNameServerListsAcceptCommas(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 1}})
 		list := strings.Join(c.NameServerAddrs(), ", ")
 		require.NoError(t, c.KillNameServer(0))
-		_, err := producer(t, c, pocketmq.ProducerConfig{NameServers: []string{list}}).Send(t.Context(), text("T", "x"))
+		_, err := rig.Producer(t, c, pocketmq.ProducerConfig{NameServers: []string{list}}).Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err)
 	})
 }
@@ -112,9 +88,9 @@ func TestWithChangesOneTimingAndKeepsTheRest(t *testing.T) {
 }
 
 func TestALostMasterIsStillAWarning(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var log warningLines
-		c := run(t, pocketmq.ClusterConfig{Logger: log.logger(), Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 1, Config: pocketmq.BrokerConfig{Failover: true}}}})
+	rig.Bubble(t, func(t *testing.T) {
+		var log rig.WarningLines
+		c := rig.Run(t, pocketmq.ClusterConfig{Logger: log.Logger(), Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 1, Config: pocketmq.BrokerConfig{Failover: true}}}})
 		require.NoError(t, c.Kill("a", c.Master("a").ID()))
 		require.NoError(t, c.KillController("a"))
 		time.Sleep(4 * time.Second)
@@ -141,7 +117,7 @@ func TestAHealthyStartAndShutdownLogsNoWarning(t *testing.T) {
 				cfg.Transport = pocketmq.TCP("127.0.0.1")
 				assert.Empty(t, warningsOfARun(t, cfg, (*pocketmq.Cluster).Shutdown))
 			})
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 				cfg := cfg
 				cfg.Transport, cfg.Dir = over, t.TempDir()
 				assert.Empty(t, warningsOfARun(t, cfg, (*pocketmq.Cluster).Shutdown), "first start")
@@ -153,14 +129,14 @@ func TestAHealthyStartAndShutdownLogsNoWarning(t *testing.T) {
 
 // warningsOfARun starts a cluster, sends and consumes a message, and stops it.
 func warningsOfARun(t *testing.T, cfg pocketmq.ClusterConfig, stop func(*pocketmq.Cluster, context.Context) error) string {
-	var log warningLines
-	cfg.Logger = log.logger()
+	var log rig.WarningLines
+	cfg.Logger = log.Logger()
 	c, err := pocketmq.StartCluster(t.Context(), cfg)
 	require.NoError(t, err)
 	defer c.Close()
 	got := make(chan struct{}, 1)
 	for range 2 {
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: func(context.Context, []*pocketmq.MessageExt) error {
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			select {
 			case got <- struct{}{}:
 			default:
@@ -168,7 +144,7 @@ func warningsOfARun(t *testing.T, cfg pocketmq.ClusterConfig, stop func(*pocketm
 			return nil
 		}})
 	}
-	_, err = producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "x"))
+	_, err = rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "x"))
 	require.NoError(t, err)
 	<-got
 	require.NoError(t, stop(c, t.Context()))
@@ -176,18 +152,18 @@ func warningsOfARun(t *testing.T, cfg pocketmq.ClusterConfig, stop func(*pocketm
 }
 
 func TestAFaultWithAnUnknownTopicOrGroupIsAWarning(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for _, end := range []string{"Warnings", "Reset", "Close"} {
-			var log warningLines
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"idle": 1}, Logger: log.logger()})
+			var log rig.WarningLines
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"idle": 1}, Logger: log.Logger()})
 			require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "billing"}))
 			c.Inject(pocketmq.Fault{}) // takes the hits of all others
 			c.Inject(pocketmq.Fault{Topic: "idle", Group: "billing"})
 			c.Inject(pocketmq.Fault{Topic: "orders", Group: "shop"})
 			c.Inject(pocketmq.Fault{Topic: "ordrs", Drop: true})
 			c.Inject(pocketmq.Fault{Group: "biling"}).Remove()
-			p := producer(t, c, pocketmq.ProducerConfig{Group: "shop"})
-			_, err := p.Send(t.Context(), text("orders", "x"))
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "shop"})
+			_, err := p.Send(t.Context(), rig.Text("orders", "x"))
 			require.NoError(t, err)
 			require.NoError(t, p.Close())
 

@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func movingCluster(t *testing.T, group pocketmq.BrokerGroup) pocketmq.ClusterConfig {
@@ -40,18 +41,18 @@ func TestAMovedWaitingMessageKeepsItsID(t *testing.T) {
 	t.Parallel()
 	for layout, group := range map[string]pocketmq.BrokerGroup{"alone": {}, "failover": {Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true}}} {
 		t.Run(layout, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cfg := movingCluster(t, group)
 				cfg.Timings.TransactionImmunity = time.Hour
-				c := run(t, cfg)
+				c := rig.Run(t, cfg)
 				ctx := t.Context()
-				p := producer(t, c, pocketmq.ProducerConfig{CheckTransaction: commitAlways})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{CheckTransaction: commitAlways})
 				level, err := p.Send(ctx, &pocketmq.Message{Topic: "T", Body: []byte("level"), DelayLevel: 17})
 				require.NoError(t, err)
 				timer, err := p.Send(ctx, &pocketmq.Message{Topic: "T", Body: []byte("timer"), Delay: time.Hour})
 				require.NoError(t, err)
 				undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
-				open, err := p.SendInTransaction(ctx, text("T", "transaction"), undecided)
+				open, err := p.SendInTransaction(ctx, rig.Text("T", "transaction"), undecided)
 				require.NoError(t, err)
 				lookUp := func() (found []*pocketmq.MessageExt) {
 					for _, id := range []string{level.OffsetMsgID, timer.OffsetMsgID, open.OffsetMsgID} {
@@ -82,14 +83,14 @@ func TestAMovedMessageWaitsNoLongerThanItsLevelsNewDelay(t *testing.T) {
 	t.Parallel()
 	for name, moves := range map[string]int{"moved once": 1, "moved twice": 2} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cfg := movingCluster(t, pocketmq.BrokerGroup{})
 				cfg.Timings.DelayLevels = []time.Duration{time.Hour, time.Hour, time.Hour, time.Hour}
-				c := run(t, cfg)
-				failing := consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
+				c := rig.Run(t, cfg)
+				failing := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
 					return errors.New("failed")
 				}})
-				mqtest.Publish(t, c, text("T", "retry"))
+				mqtest.Publish(t, c, rig.Text("T", "retry"))
 				mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("first"), DelayLevel: 1})
 				mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("unchanged level"), DelayLevel: 4})
 				mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("timer"), Delay: time.Hour})
@@ -99,20 +100,20 @@ func TestAMovedMessageWaitsNoLongerThanItsLevelsNewDelay(t *testing.T) {
 					moveWaiting(t, c)
 				}
 				mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("second"), DelayLevel: 1})
-				stop(t, c)
+				rig.Stop(t, c)
 
 				cfg.Timings.DelayLevels = []time.Duration{10 * time.Second, time.Hour, 20 * time.Second, time.Hour}
-				c = run(t, cfg)
+				c = rig.Run(t, cfg)
 				started := time.Now()
-				var in inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Concurrency: 1, Handler: in.handler("")})
+				var in rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Concurrency: 1, Handler: in.Handler("")})
 				time.Sleep(time.Minute)
 				var got []string
-				for _, a := range in.arrivals() {
-					got = append(got, string(a.msg.Body)+" "+a.at.Sub(started).Round(time.Second).String())
+				for _, a := range in.Arrivals() {
+					got = append(got, string(a.Msg.Body)+" "+a.At.Sub(started).Round(time.Second).String())
 				}
-				for _, a := range in.arrivals() {
-					assert.Empty(t, a.msg.Property(message.PropTimerOutMs), "%s", a.msg.Body)
+				for _, a := range in.Arrivals() {
+					assert.Empty(t, a.Msg.Property(message.PropTimerOutMs), "%s", a.Msg.Body)
 				}
 				assert.Equal(t, []string{"first 10s", "second 10s", "retry 20s"}, got)
 			})

@@ -16,11 +16,12 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // toolCall sends a request to broker-a/0 as mqadmin does.
 func toolCall[R any](t *testing.T, c *pocketmq.Cluster, q protocol.RequestOf[R]) (*R, error) {
-	return protocol.Call(t.Context(), protocol.FromBrokerConn(dial(t, c, "broker-a")), q)
+	return protocol.Call(t.Context(), protocol.FromBrokerConn(rig.Dial(t, c, "broker-a")), q)
 }
 
 func toolResult[R any](t *testing.T, c *pocketmq.Cluster, q protocol.RequestOf[R]) R {
@@ -31,12 +32,12 @@ func toolResult[R any](t *testing.T, c *pocketmq.Cluster, q protocol.RequestOf[R
 }
 
 func TestToolsSeeMessagesInABlockedHandlerAsInFlight(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"orders": 1}})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"orders": 1}})
 		co, release := blockedConsumer(t, c, pocketmq.ConsumerConfig{Group: "g", Orderly: true})
 		stored := time.Now()
 		publishOrders(t, c, 10)
-		sleepUntil(c.Broker("broker-a", 0).Metrics().Started.Add(20 * time.Second))
+		rig.SleepUntil(c.Broker("broker-a", 0).Metrics().Started.Add(20 * time.Second))
 
 		want := protocol.GetConsumeStatsResponse{Rate: 0.5, Queues: []protocol.ConsumeStats{{Topic: "orders", BrokerOffset: 10, Pulled: 10}}}
 		assert.Equal(t, want, toolResult(t, c, &protocol.GetConsumeStatsRequest{Group: "g", Topic: "orders"}))
@@ -62,19 +63,19 @@ func TestToolsSeeMessagesInABlockedHandlerAsInFlight(t *testing.T) {
 }
 
 func TestToolsGetStatisticsByPeriod(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, b := oneQueueOfOrders(t)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		batch := func(n int) {
 			var msgs []*pocketmq.Message
 			for range n {
-				msgs = append(msgs, text("orders", "x"))
+				msgs = append(msgs, rig.Text("orders", "x"))
 			}
 			_, err := p.SendBatch(t.Context(), msgs)
 			require.NoError(t, err)
 		}
 		batch(8)
-		sleepUntil(b.Metrics().Started.Add(100 * time.Second))
+		rig.SleepUntil(b.Metrics().Started.Add(100 * time.Second))
 		batch(12)
 		toolResult(t, c, &protocol.PullMessageRequest{Group: "g", Topic: "orders", MaxMessages: 5, HasExpression: true, Expression: "*"})
 
@@ -100,13 +101,13 @@ func TestToolsGetStatisticsByPeriod(t *testing.T) {
 }
 
 func TestBrokerStatsHaveRealFiguresInTheFormatsOfRocketMQ(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		time.Sleep(24*time.Hour - 10*time.Second) // a bubble begins at midnight in UTC
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, Topics: map[string]int{"orders": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, Topics: map[string]int{"orders": 1}})
 		started, first := c.Broker("broker-a", 0).Metrics().Started, time.Now()
 		publishOrders(t, c, 6)
-		sleepUntil(started.Add(20 * time.Second))
-		mqtest.Publish(t, c, text("orders", "x"), text("orders", "x"),
+		rig.SleepUntil(started.Add(20 * time.Second))
+		mqtest.Publish(t, c, rig.Text("orders", "x"), rig.Text("orders", "x"),
 			&pocketmq.Message{Topic: "orders", Body: []byte("x"), DelayLevel: 3}, &pocketmq.Message{Topic: "orders", Body: []byte("x"), Delay: time.Hour})
 		toolResult(t, c, &protocol.PullMessageRequest{Group: "g", Topic: "orders", MaxMessages: 5, HasExpression: true, Expression: "*"})
 		synctest.Wait()
@@ -141,7 +142,7 @@ func TestBrokerStatsHaveRealFiguresInTheFormatsOfRocketMQ(t *testing.T) {
 			assert.NoError(t, err, key)
 		}
 		assert.Equal(t, []string{"false", values["commitLogMaxOffset"]}, []string{list[1].Values["brokerActive"], list[1].Values["commitLogMaxOffset"]})
-		link, err := protocol.Call(t.Context(), protocol.FromBrokerConn(dialMember(t, c, "broker-a", 1)), &protocol.GetHAStatusRequest{})
+		link, err := protocol.Call(t.Context(), protocol.FromBrokerConn(rig.DialMember(t, c, "broker-a", 1)), &protocol.GetHAStatusRequest{})
 		require.NoError(t, err)
 		assert.Equal(t, []time.Duration{0, 0}, []time.Duration{time.Since(link.Client.LastRead), time.Since(link.Client.LastWrite)})
 
@@ -158,10 +159,10 @@ func TestToolsInspectClientsAndQueues(t *testing.T) {
 	t.Parallel()
 	for name, filter := range map[string]pocketmq.Filter{"tags": pocketmq.Tags("b"), "SQL": pocketmq.SQL("TAGS = 'b'")} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, b := oneQueueOfOrders(t)
-				p := producer(t, c, pocketmq.ProducerConfig{Group: "shop"})
-				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"orders": filter}, Handler: new(inbox).handler("")})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "shop"})
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"orders": filter}, Handler: new(rig.Inbox).Handler("")})
 				for _, tag := range []string{"a", "b", "c"} {
 					_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "orders", Tag: tag, Body: []byte("x")})
 					require.NoError(t, err)
@@ -205,8 +206,8 @@ func TestToolsInspectClientsAndQueues(t *testing.T) {
 }
 
 func TestToolsDeleteExpiredFilesAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{CommitLogFileSize: 4096, Retention: 3 * time.Second}}},
 			Topics: map[string]int{"orders": 1},
 		})
@@ -220,9 +221,9 @@ func TestToolsDeleteExpiredFilesAtOnce(t *testing.T) {
 }
 
 func TestToolsCleanTheQueuesOfAHalfDeletedTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, Topics: map[string]int{"orders": 1, "kept": 1}})
-		mqtest.Publish(t, c, text("orders", "x"), text("kept", "x"), &pocketmq.Message{Topic: "kept", Body: []byte("x"), DelayLevel: 18})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, Topics: map[string]int{"orders": 1, "kept": 1}})
+		mqtest.Publish(t, c, rig.Text("orders", "x"), rig.Text("kept", "x"), &pocketmq.Message{Topic: "kept", Body: []byte("x"), DelayLevel: 18})
 		require.NoError(t, c.SlowDisk("broker-a", 0, 100*time.Millisecond))
 		deleted := make(chan error, 1)
 		go func() {
@@ -239,7 +240,7 @@ func TestToolsCleanTheQueuesOfAHalfDeletedTopic(t *testing.T) {
 		require.Equal(t, int64(1), toolResult(t, c, &protocol.GetMaxOffsetRequest{Topic: "orders"}).Offset)
 
 		for id := range int64(2) {
-			_, err := protocol.Call(t.Context(), protocol.FromBrokerConn(dialMember(t, c, "broker-a", 1-id)), &protocol.CleanUnusedTopicsRequest{})
+			_, err := protocol.Call(t.Context(), protocol.FromBrokerConn(rig.DialMember(t, c, "broker-a", 1-id)), &protocol.CleanUnusedTopicsRequest{})
 			require.NoError(t, err)
 		}
 		assert.Zero(t, toolResult(t, c, &protocol.GetMaxOffsetRequest{Topic: "orders"}).Offset)
@@ -249,7 +250,7 @@ func TestToolsCleanTheQueuesOfAHalfDeletedTopic(t *testing.T) {
 }
 
 func updatableCluster(t *testing.T, keys ...string) (c *pocketmq.Cluster, update func(properties string) error) {
-	c = run(t, pocketmq.ClusterConfig{
+	c = rig.Run(t, pocketmq.ClusterConfig{
 		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{UpdatableKeys: keys, CommitLogFileSize: 4096}}, {Name: "broker-b"}},
 		Topics: map[string]int{"orders": 1},
 	})
@@ -260,7 +261,7 @@ func updatableCluster(t *testing.T, keys ...string) (c *pocketmq.Cluster, update
 }
 
 func TestSettingsChangeOnlyIfAllAreAllowedAndValid(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, update := updatableCluster(t, "maxMessageSize", "brokerPermission")
 		before := toolResult(t, c, &protocol.GetBrokerConfigRequest{})
 		for properties, want := range map[string]string{
@@ -272,7 +273,7 @@ func TestSettingsChangeOnlyIfAllAreAllowedAndValid(t *testing.T) {
 		} {
 			assert.ErrorContains(t, update(properties), want)
 		}
-		_, err := protocol.Call(t.Context(), protocol.FromBrokerConn(dial(t, c, "broker-b")), &protocol.UpdateBrokerConfigRequest{Settings: "brokerPermission=4"})
+		_, err := protocol.Call(t.Context(), protocol.FromBrokerConn(rig.Dial(t, c, "broker-b")), &protocol.UpdateBrokerConfigRequest{Settings: "brokerPermission=4"})
 		assert.ErrorIs(t, err, pocketmq.ErrNoPermission, "it is off by default")
 		assert.Equal(t, before, toolResult(t, c, &protocol.GetBrokerConfigRequest{}))
 
@@ -290,9 +291,9 @@ func TestSettingsChangeOnlyIfAllAreAllowedAndValid(t *testing.T) {
 }
 
 func TestSettingBrokerPermissionDrainsABroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, update := updatableCluster(t, "brokerPermission")
-		ctx, p, b := t.Context(), producer(t, c, pocketmq.ProducerConfig{}), c.Broker("broker-a", 0)
+		ctx, p, b := t.Context(), rig.Producer(t, c, pocketmq.ProducerConfig{}), c.Broker("broker-a", 0)
 		routed := func() pocketmq.Perm {
 			r, err := dialNameServer(t, c, 0).GetRoute(ctx, &protocol.GetRouteRequest{Topic: "orders"})
 			require.NoError(t, err)
@@ -303,7 +304,7 @@ func TestSettingBrokerPermissionDrainsABroker(t *testing.T) {
 		require.NoError(t, update("brokerPermission=4"))
 		assert.Equal(t, pocketmq.PermRead, routed())
 		for range 2 {
-			res, err := p.Send(ctx, text("orders", "x"))
+			res, err := p.Send(ctx, rig.Text("orders", "x"))
 			require.NoError(t, err)
 			assert.Equal(t, "broker-b", res.Queue.BrokerName, "also with a stale route")
 		}
@@ -335,23 +336,23 @@ func TestSettingBrokerPermissionDrainsABroker(t *testing.T) {
 }
 
 func TestSettingsOfABrokerTakeEffect(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, update := updatableCluster(t, "fileReservedTime", "maxMessageSize", "timerMaxDelaySec", "transactionCheckMax", "transactionTimeOut")
 		require.NoError(t, c.Kill("broker-b", 0))
 		ctx, checks := t.Context(), make(chan time.Time, 20)
-		p := producer(t, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			checks <- time.Now()
 			return pocketmq.TransactionUnknown, nil
 		}})
 		require.NoError(t, update("fileReservedTime=1\nmaxMessageSize=3\ntimerMaxDelaySec=60\ntransactionCheckMax=2\ntransactionTimeOut=600000"))
-		_, err := p.Send(ctx, text("orders", "1234"))
+		_, err := p.Send(ctx, rig.Text("orders", "1234"))
 		assert.ErrorContains(t, err, "takes at most 3")
 		_, err = p.Send(ctx, &pocketmq.Message{Topic: "orders", Body: []byte("x"), Delay: 61 * time.Second})
 		assert.ErrorContains(t, err, "exceeds the maximum of 1m0s")
 
 		sent := time.Now()
 		publishOrders(t, c, 40)
-		_, _ = p.SendInTransaction(ctx, text("orders", "x"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
+		_, _ = p.SendInTransaction(ctx, rig.Text("orders", "x"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
 		time.Sleep(59 * time.Minute)
 		require.Len(t, checks, 2)
 		assert.GreaterOrEqual(t, (<-checks).Sub(sent), 10*time.Minute)
@@ -362,8 +363,8 @@ func TestSettingsOfABrokerTakeEffect(t *testing.T) {
 }
 
 func TestSettingsOfANameServerTakeEffect(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			NameServerUpdatableKeys: []string{"enableAllTopicList", "enableTopicList", "notifyMinBrokerIdChanged", "orderMessageEnable", "scanNotActiveBrokerInterval"},
 			Groups:                  []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}},
 			Timings:                 pocketmq.Timings{BrokerRegister: 5 * time.Second, BrokerExpire: 20 * time.Second},

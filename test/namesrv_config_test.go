@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // dialNameServer opens a session with name server i as the node "probe".
@@ -43,12 +44,12 @@ func TestKVConfigOutlivesANameServer(t *testing.T) {
 	t.Parallel()
 	for name, real := range map[string]bool{"throwaway": false, "real directory": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cfg := pocketmq.ClusterConfig{NameServers: 2}
 				if real {
 					cfg.Dir = t.TempDir()
 				}
-				c := run(t, cfg)
+				c := rig.Run(t, cfg)
 				conn := dialNameServer(t, c, 0)
 				putKV(t, conn, "N", "k", "v")
 				putKV(t, conn, "N", "gone", "v")
@@ -71,8 +72,8 @@ func TestKVConfigOutlivesANameServer(t *testing.T) {
 				if real {
 					assert.FileExists(t, filepath.Join(cfg.Dir, "namesrv", "ns-0", "kvConfig.json"))
 					assert.NoDirExists(t, filepath.Join(cfg.Dir, "namesrv", "ns-1"), "one that keeps nothing has no directory")
-					stop(t, c)
-					again := run(t, cfg)
+					rig.Stop(t, c)
+					again := rig.Run(t, cfg)
 					value, err = getKV(dialNameServer(t, again, 0), "N", "k")
 					require.NoError(t, err)
 					assert.Equal(t, "v", value)
@@ -84,9 +85,9 @@ func TestKVConfigOutlivesANameServer(t *testing.T) {
 
 // A broker group may be named as name servers are: their directories do not collide.
 func TestDirectoriesOfNameServersAndBrokersAreSeparate(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("ns", "namesrv")})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("ns", "namesrv")})
 		putKV(t, dialNameServer(t, c, 0), "N", "k", "v")
 		assert.Equal(t, filepath.Join(dir, "ns-0"), c.Broker("ns", 0).Dir())
 		assert.Equal(t, filepath.Join(dir, "namesrv-0"), c.Broker("namesrv", 0).Dir())
@@ -95,8 +96,8 @@ func TestDirectoriesOfNameServersAndBrokersAreSeparate(t *testing.T) {
 }
 
 func TestANameServerWithoutADirectoryForgetsItsKVConfig(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
 		for _, dir := range []string{"", t.TempDir()} {
 			for _, kept := range []bool{false, dir != ""} {
 				s, err := pocketmq.NewNameServer(pocketmq.NameServerConfig{Name: "own", Dir: dir, Transport: c.Transport()})
@@ -141,7 +142,7 @@ func TestANameServerRefusesABrokenKVConfig(t *testing.T) {
 	data := t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Join(data, "namesrv", "ns-1"), 0o755))
 	require.NoError(t, os.WriteFile(filepath.Join(data, "namesrv", "ns-1", "kvConfig.json"), []byte("nonsense"), 0o644))
-	_, err = startCluster(t.Context(), t, pocketmq.ClusterConfig{NameServers: 2, Dir: data})
+	_, err = rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{NameServers: 2, Dir: data})
 	assert.ErrorContains(t, err, filepath.Join("ns-1", "kvConfig.json"))
 	entries, err := os.ReadDir(data)
 	require.NoError(t, err)
@@ -149,9 +150,9 @@ func TestANameServerRefusesABrokenKVConfig(t *testing.T) {
 }
 
 func TestSettingsOfANameServerAreNotChangedFromOutside(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
 		conn := dialNameServer(t, c, 0)
 		before, err := conn.GetNameServerConfig(t.Context(), &protocol.GetNameServerConfigRequest{})
 		require.NoError(t, err)
@@ -168,14 +169,14 @@ func TestSettingsOfANameServerAreNotChangedFromOutside(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, before, after)
 		assert.Equal(t, files, tree(t, filepath.Dir(dir)))
-		_, err = producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "still works"))
+		_, err = rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("T", "still works"))
 		assert.NoError(t, err)
 	})
 }
 
 func TestKVConfigFromUntrustedClientsIsBoundedAndTruncated(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
 		conn := dialNameServer(t, c, 0)
 		long := fmt.Sprintf("%01000d", 7)
 		_, err := getKV(conn, long, long)
@@ -197,9 +198,9 @@ func TestKVConfigFromUntrustedClientsIsBoundedAndTruncated(t *testing.T) {
 }
 
 func TestTopicsRegisteredByToolsAreRoutable(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), OnEvent: events.add})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), OnEvent: events.Add})
 		conn := dialNameServer(t, c, 0)
 		share := protocol.QueueData{BrokerName: "a", ReadQueues: 2, WriteQueues: 2, Perm: 6}
 		_, err := conn.RegisterTopic(t.Context(), &protocol.RegisterTopicRequest{Topic: "T", Queues: []protocol.QueueData{share}})
@@ -208,7 +209,7 @@ func TestTopicsRegisteredByToolsAreRoutable(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, []pocketmq.QueueData{{BrokerName: "a", ReadQueues: 2, WriteQueues: 2, Perm: 6}}, route.Queues)
 		synctest.Wait()
-		changed := eventsOf[pocketmq.RouteChanged](&events)
+		changed := rig.EventsOf[pocketmq.RouteChanged](&events)
 		assert.Equal(t, []string{"T"}, changed[len(changed)-1].Topics)
 
 		_, err = conn.RegisterTopic(t.Context(), &protocol.RegisterTopicRequest{Topic: "U", Queues: []protocol.QueueData{{BrokerName: "nobody"}}})

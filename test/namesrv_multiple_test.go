@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // nameServersSay is what each of three name servers has of broker-a: id -> address, and the route of T.
@@ -38,7 +39,7 @@ func nameServersSay(t testing.TB, c *pocketmq.Cluster) (members [3]map[int64]str
 // roles is what they should have.
 func roles(c *pocketmq.Cluster) map[int64]string {
 	want := make(map[int64]string)
-	master := masterOf(c)
+	master := rig.MasterOf(c)
 	for b := range c.Brokers() {
 		switch {
 		case b.ID() == master:
@@ -68,20 +69,20 @@ func TestNameServersMayBeLostInAnyWay(t *testing.T) {
 			},
 		},
 		"cut off": {
-			func(t *testing.T, c *pocketmq.Cluster, i int) { links(t, c).Cut(node(i), "*") },
-			func(t *testing.T, c *pocketmq.Cluster, _ int) { links(t, c).HealAll() },
+			func(t *testing.T, c *pocketmq.Cluster, i int) { rig.Links(t, c).Cut(node(i), "*") },
+			func(t *testing.T, c *pocketmq.Cluster, _ int) { rig.Links(t, c).HealAll() },
 		},
 		"black hole": {
-			func(t *testing.T, c *pocketmq.Cluster, i int) { links(t, c).Drop(node(i), "*") },
-			func(t *testing.T, c *pocketmq.Cluster, _ int) { links(t, c).HealAll() },
+			func(t *testing.T, c *pocketmq.Cluster, i int) { rig.Links(t, c).Drop(node(i), "*") },
+			func(t *testing.T, c *pocketmq.Cluster, _ int) { rig.Links(t, c).HealAll() },
 		},
 		"hears nothing": {
-			func(t *testing.T, c *pocketmq.Cluster, i int) { links(t, c).CutOneWay("*", node(i)) },
-			func(t *testing.T, c *pocketmq.Cluster, _ int) { links(t, c).HealAll() },
+			func(t *testing.T, c *pocketmq.Cluster, i int) { rig.Links(t, c).CutOneWay("*", node(i)) },
+			func(t *testing.T, c *pocketmq.Cluster, _ int) { rig.Links(t, c).HealAll() },
 		},
 		"says nothing": {
-			func(t *testing.T, c *pocketmq.Cluster, i int) { links(t, c).CutOneWay(node(i), "*") },
-			func(t *testing.T, c *pocketmq.Cluster, _ int) { links(t, c).HealAll() },
+			func(t *testing.T, c *pocketmq.Cluster, i int) { rig.Links(t, c).CutOneWay(node(i), "*") },
+			func(t *testing.T, c *pocketmq.Cluster, _ int) { rig.Links(t, c).HealAll() },
 		},
 		"paused": {
 			func(t *testing.T, c *pocketmq.Cluster, i int) { require.NoError(t, c.PauseNameServer(i)) },
@@ -98,21 +99,21 @@ func TestNameServersMayBeLostInAnyWay(t *testing.T) {
 	for name, x := range troubles {
 		for _, failover := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/failover=%v", name, failover), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					groups := pair(2, pocketmq.BrokerConfig{})
+				rig.Bubble(t, func(t *testing.T) {
+					groups := rig.Pair(2, pocketmq.BrokerConfig{})
 					if failover {
-						groups = trio()
+						groups = rig.Trio()
 					}
-					c := run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: groups, Topics: map[string]int{"T": 1}})
-					p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 20 * time.Second, Retries: 20})
-					var in inbox
-					consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("g")})
+					c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: groups, Topics: map[string]int{"T": 1}})
+					p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 20 * time.Second, Retries: 20})
+					var in rig.Inbox
+					rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("g")})
 					sent := 0
 					for i := range 3 {
 						x.begin(t, c, i)
 						for range 5 {
 							begun := time.Now()
-							replicated(t, p, sent, 1)
+							rig.SendNumbers(t, p, sent, 1)
 							assert.LessOrEqual(t, time.Since(begun), 3*time.Second, "a lookup moves to the next one after that; name server %d has a fault", i)
 							sent++
 							time.Sleep(10 * time.Second)
@@ -125,7 +126,7 @@ func TestNameServersMayBeLostInAnyWay(t *testing.T) {
 						assert.Equal(t, [3]bool{true, true, true}, routes)
 					}
 					time.Sleep(5 * time.Second)
-					assert.True(t, once(t, &in, sent))
+					assert.True(t, rig.EachOnce(t, &in, sent))
 				})
 			})
 		}
@@ -141,12 +142,12 @@ func TestRolesConvergeAtNameServersThatMissedAFailover(t *testing.T) {
 		end   func(t *testing.T, c *pocketmq.Cluster)
 	}{
 		"black hole": {
-			func(t *testing.T, c *pocketmq.Cluster) { links(t, c).Drop("ns-2", "*") },
-			func(t *testing.T, c *pocketmq.Cluster) { links(t, c).HealAll() },
+			func(t *testing.T, c *pocketmq.Cluster) { rig.Links(t, c).Drop("ns-2", "*") },
+			func(t *testing.T, c *pocketmq.Cluster) { rig.Links(t, c).HealAll() },
 		},
 		"cut off": {
-			func(t *testing.T, c *pocketmq.Cluster) { links(t, c).Cut("ns-2", "*") },
-			func(t *testing.T, c *pocketmq.Cluster) { links(t, c).HealAll() },
+			func(t *testing.T, c *pocketmq.Cluster) { rig.Links(t, c).Cut("ns-2", "*") },
+			func(t *testing.T, c *pocketmq.Cluster) { rig.Links(t, c).HealAll() },
 		},
 		"paused": {
 			func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.PauseNameServer(2)) },
@@ -158,25 +159,25 @@ func TestRolesConvergeAtNameServersThatMissedAFailover(t *testing.T) {
 		},
 		"does not hear the two that stay": {
 			func(t *testing.T, c *pocketmq.Cluster) {
-				links(t, c).CutOneWay("broker-a/1", "ns-2")
-				links(t, c).CutOneWay("broker-a/2", "ns-2")
+				rig.Links(t, c).CutOneWay("broker-a/1", "ns-2")
+				rig.Links(t, c).CutOneWay("broker-a/2", "ns-2")
 			},
-			func(t *testing.T, c *pocketmq.Cluster) { links(t, c).HealAll() },
+			func(t *testing.T, c *pocketmq.Cluster) { rig.Links(t, c).HealAll() },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: trio(), Topics: map[string]int{"T": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 30 * time.Second, Retries: 30})
-				replicated(t, p, 0, 1)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: rig.Trio(), Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 30 * time.Second, Retries: 30})
+				rig.SendNumbers(t, p, 0, 1)
 				synctest.Wait()
 				x.begin(t, c)
 				require.NoError(t, c.Kill("broker-a", 0))
-				inTheEnd(t, p, 1)
+				rig.SendUntilStored(t, p, 1)
 				time.Sleep(5 * time.Second)
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 				time.Sleep(5 * time.Second)
-				m := masterOf(c)
+				m := rig.MasterOf(c)
 				require.Positive(t, m)
 				members, _ := nameServersSay(t, c)
 				want := roles(c)
@@ -203,11 +204,11 @@ func TestRolesConvergeAtNameServersThatMissedAFailover(t *testing.T) {
 // A topic created while a name server was unreachable appears there once it is reachable, although
 // other topics were registered in between.
 func TestNameServerCatchesUpWithinOneRegistration(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 3, Topics: map[string]int{"S": 1}})
-		links(t, c).Drop("ns-1", "broker-a/0")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 3, Topics: map[string]int{"S": 1}})
+		rig.Links(t, c).Drop("ns-1", "broker-a/0")
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 1}))
 		time.Sleep(31 * time.Second)
 		_, routes := nameServersSay(t, c)
@@ -217,17 +218,17 @@ func TestNameServerCatchesUpWithinOneRegistration(t *testing.T) {
 
 // All name servers are down at once: cached routes suffice.
 func TestAllNameServersMayBeDownForAWhile(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("g")})
-		replicated(t, p, 0, 1)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: rig.Pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("g")})
+		rig.SendNumbers(t, p, 0, 1)
 		for i := range 3 {
 			require.NoError(t, c.KillNameServer(i))
 		}
 		for n := range 10 {
-			replicated(t, p, 1+n, 1)
+			rig.SendNumbers(t, p, 1+n, 1)
 			time.Sleep(30 * time.Second)
 		}
 		for i := range 3 {
@@ -238,27 +239,27 @@ func TestAllNameServersMayBeDownForAWhile(t *testing.T) {
 		want := map[int64]string{0: c.Broker("broker-a", 0).Addr(), 1: c.Broker("broker-a", 1).Addr()}
 		assert.Equal(t, [3]map[int64]string{want, want, want}, members)
 		assert.Equal(t, [3]bool{true, true, true}, routes)
-		replicated(t, p, 11, 1)
+		rig.SendNumbers(t, p, 11, 1)
 		synctest.Wait()
-		assert.True(t, once(t, &in, 12))
-		caughtUp(t, c, 1)
+		assert.True(t, rig.EachOnce(t, &in, 12))
+		rig.AwaitCaughtUp(t, c, 1)
 	})
 }
 
 // A slave learns of its master's return from the name servers, in the same moment.
 func TestASlaveFollowsAMasterThatIsBackAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: pair(2, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, OnEvent: events.add})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		replicated(t, p, 0, 1)
-		caughtUp(t, c, 1, 2)
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: rig.Pair(2, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, OnEvent: events.Add})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.SendNumbers(t, p, 0, 1)
+		rig.AwaitCaughtUp(t, c, 1, 2)
 		require.NoError(t, c.Kill("broker-a", 0))
 		time.Sleep(time.Minute)
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		back := time.Now()
 		synctest.Wait()
-		followed := eventsOf[pocketmq.MasterFollowed](&events)
+		followed := rig.EventsOf[pocketmq.MasterFollowed](&events)
 		require.Len(t, followed, 4)
 		assert.Equal(t, back, followed[2].Time)
 		assert.Equal(t, back, followed[3].Time)
@@ -270,10 +271,10 @@ func TestASlaveFollowsAMasterThatIsBackAtOnce(t *testing.T) {
 
 // Notifications from untrusted clients move no slave.
 func TestForgedNotificationIsIgnored(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		replicated(t, p, 0, 1)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.SendNumbers(t, p, 0, 1)
 		forgeNotice := func() {
 			conn, err := c.Transport().DialBroker(t.Context(), protocol.Dial{Node: "x", Addr: c.Broker("broker-a", 1).Addr()})
 			require.NoError(t, err)
@@ -283,23 +284,23 @@ func TestForgedNotificationIsIgnored(t *testing.T) {
 			require.NoError(t, conn.Close())
 		}
 		forgeNotice()
-		replicated(t, p, 1, 1)
-		caughtUp(t, c, 1)
+		rig.SendNumbers(t, p, 1, 1)
+		rig.AwaitCaughtUp(t, c, 1)
 		require.NoError(t, c.Kill("broker-a", 0))
 		time.Sleep(time.Minute)
 		forgeNotice()
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		synctest.Wait()
-		caughtUp(t, c, 1)
+		rig.AwaitCaughtUp(t, c, 1)
 	})
 }
 
 func TestToolsSeeReplicationProgress(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: rig.Pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		synctest.Wait() // its slave follows, so an epoch has begun
-		replicated(t, p, 0, 10)
+		rig.SendNumbers(t, p, 0, 10)
 		synctest.Wait()
 		ask := func(id int64) (*protocol.GetHAStatusResponse, *protocol.GetEpochCacheResponse) {
 			conn, err := c.Transport().DialBroker(t.Context(), protocol.Dial{Node: "x", Addr: c.Broker("broker-a", id).Addr()})

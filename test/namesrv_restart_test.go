@@ -13,6 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // groupsInRoute returns the broker groups of a topic as a raw client sees them.
@@ -54,14 +55,14 @@ func startLoneBroker(t *testing.T, over pocketmq.Transport, nameServer, name str
 }
 
 func TestEverythingWorksRightAfterRestartNameServer(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		require.NoError(t, c.KillNameServer(0))
 		for range 10 { // the clients' back-off grows
 			_, err := c.Admin().Route(t.Context(), "T")
 			require.ErrorIs(t, err, pocketmq.ErrUnreachable)
-			_, err = p.Send(t.Context(), text("T", "x"))
+			_, err = p.Send(t.Context(), rig.Text("T", "x"))
 			require.ErrorIs(t, err, pocketmq.ErrUnreachable)
 			time.Sleep(1100 * time.Millisecond)
 		}
@@ -72,19 +73,19 @@ func TestEverythingWorksRightAfterRestartNameServer(t *testing.T) {
 		route, err := c.Admin().Route(t.Context(), "U")
 		require.NoError(t, err)
 		assert.Len(t, route.Queues, 2)
-		sendNow(t, p, text("T", "x"))
+		rig.SendNow(t, p, rig.Text("T", "x"))
 		assert.Zero(t, time.Since(begun))
 	})
 }
 
 func TestShardingKeysStayAcrossANameServerRestart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		start := time.Now()
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a"), Topics: map[string]int{"T": 4}})
-		sleepUntil(start.Add(15 * time.Second))
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a"), Topics: map[string]int{"T": 4}})
+		rig.SleepUntil(start.Add(15 * time.Second))
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "b"}))
-		sleepUntil(start.Add(37 * time.Second))
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		rig.SleepUntil(start.Add(37 * time.Second))
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		queues := make(map[string]pocketmq.MessageQueue)
 		for second := 37; second < 100; second++ {
 			switch second {
@@ -110,7 +111,7 @@ func TestARestartedLoneNameServerServesOnlyCompleteRoutes(t *testing.T) {
 	t.Parallel()
 	for _, down := range []time.Duration{0, 10*time.Second + 70*time.Millisecond} {
 		t.Run(fmt.Sprint(down), func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 				begun := time.Now()
 				s := startLoneNameServer(t, over, "")
 				startLoneBroker(t, over, s.Addr(), "a")
@@ -139,7 +140,7 @@ func TestARestartedLoneNameServerServesOnlyCompleteRoutes(t *testing.T) {
 }
 
 func TestAClientOfALoneNameServerSendsRightAfterItsRestart(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		s := startLoneNameServer(t, over, "")
 		startLoneBroker(t, over, s.Addr(), "a")
 		p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: []string{s.Addr()}, Transport: over})
@@ -149,16 +150,16 @@ func TestAClientOfALoneNameServerSendsRightAfterItsRestart(t *testing.T) {
 		require.NoError(t, s.Close())
 		for range 10 {
 			time.Sleep(time.Second)
-			_, err = p.Send(t.Context(), text("T", "x"))
+			_, err = p.Send(t.Context(), rig.Text("T", "x"))
 			require.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		}
 		startLoneNameServer(t, over, s.Addr())
-		sendNow(t, p, text("T", "x"))
+		rig.SendNow(t, p, rig.Text("T", "x"))
 	})
 }
 
 func TestAStartingClusterServesOnlyCompleteRoutes(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		const addr = "127.0.0.1:9876"
 		net := pocketmq.InMemory()
 		net.Delay("b/0", "ns-0", 700*time.Millisecond)
@@ -174,20 +175,20 @@ func TestAStartingClusterServesOnlyCompleteRoutes(t *testing.T) {
 			assert.NoError(t, err)
 			assert.Equal(t, []string{"a", "b"}, names)
 		})
-		run(t, pocketmq.ClusterConfig{Transport: net, NameServerAddrs: []string{addr}, Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
+		rig.Run(t, pocketmq.ClusterConfig{Transport: net, NameServerAddrs: []string{addr}, Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
 		client.Wait()
 	})
 }
 
 func TestRestartNameServerDoesNotDependOnFailedBrokers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "dropped", "killed", "paused"), Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "dropped", "killed", "paused"), Topics: map[string]int{"T": 1}})
 		routed := func() []string {
 			names, err := groupsInRoute(t.Context(), c.Transport(), c.NameServerAddrs()[0], "T")
 			require.NoError(t, err)
 			return names
 		}
-		links(t, c).Drop("dropped/0", "*")
+		rig.Links(t, c).Drop("dropped/0", "*")
 		require.NoError(t, c.Kill("killed", 0))
 		require.NoError(t, c.Pause("paused", 0))
 		require.NoError(t, c.KillNameServer(0))
@@ -196,7 +197,7 @@ func TestRestartNameServerDoesNotDependOnFailedBrokers(t *testing.T) {
 		assert.Equal(t, []string{"a"}, routed())
 		assert.LessOrEqual(t, time.Since(begun), 1500*time.Millisecond)
 
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 		require.NoError(t, c.Resume("paused", 0))
 		time.Sleep(time.Second)
 		assert.Equal(t, []string{"a", "dropped", "paused"}, routed())
@@ -204,12 +205,12 @@ func TestRestartNameServerDoesNotDependOnFailedBrokers(t *testing.T) {
 }
 
 func TestABrokerRepeatsALostRegistrationAfterReconnecting(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
 		lost := c.Inject(pocketmq.Fault{Code: protocol.CodeRegisterBroker, Times: 2, Drop: true})
-		links(t, c).Cut("broker-a/0", "ns-0")
+		rig.Links(t, c).Cut("broker-a/0", "ns-0")
 		time.Sleep(time.Second)
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 		time.Sleep(3 * time.Second)
 		assert.Equal(t, 2, lost.Hits())
 		assert.Len(t, c.NameServer(0).Status().Brokers, 1)
@@ -217,8 +218,8 @@ func TestABrokerRepeatsALostRegistrationAfterReconnecting(t *testing.T) {
 }
 
 func TestARegisteredBrokerSendsOnlyItsPeriodicRegistrations(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over})
 		require.NoError(t, c.KillNameServer(0))
 		require.NoError(t, c.RestartNameServer(t.Context(), 0))
 		time.Sleep(time.Second)

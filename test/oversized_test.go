@@ -8,12 +8,13 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestErrorsDoNotRepeatOversizedArguments(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		ctx, admin, p, long := t.Context(), c.Admin(), producer(t, c, pocketmq.ProducerConfig{}), strings.Repeat("x \x01", 10_000)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		ctx, admin, p, long := t.Context(), c.Admin(), rig.Producer(t, c, pocketmq.ProducerConfig{}), strings.Repeat("x \x01", 10_000)
 		send := func(m pocketmq.Message) error {
 			m.Topic, m.Body = "T", []byte("x")
 			return errorOfCall(p.Send(ctx, &m))
@@ -23,7 +24,7 @@ func TestErrorsDoNotRepeatOversizedArguments(t *testing.T) {
 			"key":          send(pocketmq.Message{Keys: []string{long}}),
 			"sharding key": send(pocketmq.Message{ShardingKey: long}),
 			"property":     send(pocketmq.Message{Properties: map[string]string{long: ""}}),
-			"queue":        errorOfCall(p.SendTo(ctx, queue("T", long, 0), text("T", "x"))),
+			"queue":        errorOfCall(p.SendTo(ctx, rig.Queue("T", long, 0), rig.Text("T", "x"))),
 			"config":       errorOfCall(pocketmq.NewProducer(pocketmq.ProducerConfig{InstanceName: long})),
 			"query":        errorOfCall(admin.MessagesByKey(ctx, "T", long, time.Time{}, time.Time{}, 1)),
 			"brokers":      admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", Brokers: []string{long}}),

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestPopOrderOfPrioritiesAndRetries(t *testing.T) {
@@ -27,10 +28,10 @@ func TestPopOrderOfPrioritiesAndRetries(t *testing.T) {
 		"strict, reversed":      {strict: true, broker: pocketmq.BrokerConfig{ReversePriorities: true}, want: []string{"0", "1", "2", "1'"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Strict: tc.strict, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: tc.broker}}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Strict: tc.strict, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: tc.broker}}})
 				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 3, MessageType: pocketmq.MessageTypePriority}))
-				p, sender := newRawPopper(t, c), producer(t, c, pocketmq.ProducerConfig{})
+				p, sender := newRawPopper(t, c), rig.Producer(t, c, pocketmq.ProducerConfig{})
 				send := func(priorities ...string) {
 					for _, priority := range priorities {
 						_, err := sender.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte(priority), Properties: map[string]string{"_SYS_MSG_PRIORITY_": priority}})
@@ -56,8 +57,8 @@ func TestPopOrderOfPrioritiesAndRetries(t *testing.T) {
 }
 
 func TestStrictOrderedPopUsesUpTheAttemptsOfUntriedMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Strict: true, Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Strict: true, Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
 		sendBodies(t, c, "a", "b", "c", "d")
 		q := protocol.PopMessageRequest{Order: true, MaxMessages: 3, MaxReconsumeTimes: new(int32(2))}
 		p := newRawPopper(t, c)

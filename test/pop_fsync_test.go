@@ -10,12 +10,13 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func durableBacklog(t *testing.T, messages int) (*pocketmq.Cluster, rawPopper) {
-	c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"orders": 1}})
+	c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"orders": 1}})
 	publishNumbers(t, c, messages)
-	return c, rawPopper{t, protocol.FromBrokerConn(dial(t, c, "broker-a")), "orders"}
+	return c, rawPopper{t, protocol.FromBrokerConn(rig.Dial(t, c, "broker-a")), "orders"}
 }
 
 func popOne(p rawPopper, q protocol.PopMessageRequest) protocol.Ack {
@@ -34,7 +35,7 @@ func isSynced(c *pocketmq.Cluster) bool {
 func TestADeferrableAcknowledgementWaitsBrieflyForAnotherFsync(t *testing.T) {
 	t.Parallel()
 	send := func(c *pocketmq.Cluster, p rawPopper) {
-		assert.NoError(p.t, second(producer(p.t, c, pocketmq.ProducerConfig{}).Send(p.t.Context(), text("orders", "later"))))
+		assert.NoError(p.t, rig.ErrorOf(rig.Producer(p.t, c, pocketmq.ProducerConfig{}).Send(p.t.Context(), rig.Text("orders", "later"))))
 	}
 	pop := func(c *pocketmq.Cluster, p rawPopper) {
 		popOne(p, protocol.PopMessageRequest{Invisible: time.Minute})
@@ -54,7 +55,7 @@ func TestADeferrableAcknowledgementWaitsBrieflyForAnotherFsync(t *testing.T) {
 		"ordered, with a backlog": {deferrable: true, ordered: true, backlog: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, p := durableBacklog(t, tt.backlog)
 				ack := popOne(p, protocol.PopMessageRequest{Invisible: time.Minute, Order: tt.ordered})
 				var other sync.WaitGroup
@@ -66,7 +67,7 @@ func TestADeferrableAcknowledgementWaitsBrieflyForAnotherFsync(t *testing.T) {
 					})
 				}
 				began, position := time.Now(), writtenPosition(c)+1
-				require.NoError(t, second(protocol.Call(t.Context(), p.conn, &protocol.AckMessageRequest{Ack: ack, Deferrable: tt.deferrable})))
+				require.NoError(t, rig.ErrorOf(protocol.Call(t.Context(), p.conn, &protocol.AckMessageRequest{Ack: ack, Deferrable: tt.deferrable})))
 				assert.Equal(t, tt.takes, time.Since(began))
 				assert.GreaterOrEqual(t, c.Master("broker-a").Status().SyncedPosition, position)
 			})
@@ -75,14 +76,14 @@ func TestADeferrableAcknowledgementWaitsBrieflyForAnotherFsync(t *testing.T) {
 }
 
 func TestAMessageThatExpiresDuringItsDeferredAcknowledgementIsNotRedelivered(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		_, p := durableBacklog(t, 2)
 		ack := popOne(p, protocol.PopMessageRequest{Invisible: time.Second})
 		time.Sleep(time.Second - time.Millisecond)
 		var acknowledging sync.WaitGroup
 		defer acknowledging.Wait()
 		acknowledging.Go(func() {
-			assert.NoError(t, second(protocol.Call(t.Context(), p.conn, &protocol.AckMessageRequest{Ack: ack, Deferrable: true})))
+			assert.NoError(t, rig.ErrorOf(protocol.Call(t.Context(), p.conn, &protocol.AckMessageRequest{Ack: ack, Deferrable: true})))
 		})
 		time.Sleep(3 * time.Millisecond)
 		assert.EqualValues(t, 1, popOne(p, protocol.PopMessageRequest{Invisible: time.Second}).Receipt.Offset)
@@ -90,10 +91,10 @@ func TestAMessageThatExpiresDuringItsDeferredAcknowledgementIsNotRedelivered(t *
 }
 
 func TestAConsumersOnlyWorkerDefersNoAcknowledgement(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _ := durableBacklog(t, 50)
 		got := startBilling(t, c, pocketmq.ConsumerConfig{Concurrency: 1, PullBatchSize: 1})
 		time.Sleep(4 * time.Millisecond)
-		assert.Len(t, got.bodies(), 50)
+		assert.Len(t, got.Bodies(), 50)
 	})
 }

@@ -11,17 +11,18 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestAPopConsumerAtRocketMQReadsItsGroupsLimitWithEitherQuery(t *testing.T) {
 	t.Parallel()
 	for name, refused := range map[string]protocol.Code{"without an administrator's account": protocol.CodeGetAllGroupConfig, "without the query for one group": protocol.CodeGetGroupConfig} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 				group := protocol.DefaultGroupConfig("g")
 				group.RetryMaxTimes = 1
-				rocketMQ := editedTransport{c.Transport(), func(ctx context.Context, q protocol.Request, broker protocol.Handler) (any, error) {
+				rocketMQ := rig.EditedTransport{Transport: c.Transport(), Edit: func(ctx context.Context, q protocol.Request, broker protocol.Handler) (any, error) {
 					switch q.Info().Code {
 					case refused:
 						return nil, protocol.Errorf(protocol.NoPermission, "refused")
@@ -32,20 +33,16 @@ func TestAPopConsumerAtRocketMQReadsItsGroupsLimitWithEitherQuery(t *testing.T) 
 					}
 					return likeRocketMQ511(ctx, q, broker)
 				}}
-				var in inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Transport: rocketMQ, Pop: true, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-					in.put("g", msgs)
+				var in rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Transport: rocketMQ, Pop: true, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					in.Put("g", msgs)
 					return errors.New("bad")
 				}})
-				mqtest.Publish(t, c, text("T", "x"))
+				mqtest.Publish(t, c, rig.Text("T", "x"))
 				time.Sleep(10 * time.Minute)
-				assert.Len(t, in.bodies(), 2)
+				assert.Len(t, in.Bodies(), 2)
 				assert.Len(t, mqtest.DeadLetters(t, c, "g"), 1)
 			})
 		})
 	}
-}
-
-func (c editedConn) GetAllGroupConfig(ctx context.Context, q *protocol.GetAllGroupConfigRequest) (*protocol.GetAllGroupConfigResponse, error) {
-	return protocol.Call(ctx, c, q)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // TestPopHistories runs the POP workload of TestLogStateHistories. Every fourth seed has no
@@ -80,7 +81,7 @@ func startPopHistory(s *stateHistory, seed uint64, end time.Time) *popHistory {
 	h.wg.Go(func() {
 		rng := rand.New(rand.NewPCG(seed, 10))
 		for i := 0; time.Now().Before(end); i++ {
-			_, err := h.p.Send(h.t.Context(), text("popped", "%d", i))
+			_, err := h.p.Send(h.t.Context(), rig.Text("popped", "%d", i))
 			h.rec.Op("send %d to popped: %v", i, err)
 			if err == nil {
 				h.sent = append(h.sent, fmt.Sprint(i))
@@ -214,7 +215,7 @@ func (h *popHistory) check(everySeen bool) {
 		}
 	}
 	var reported int64
-	for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&h.events) {
+	for _, e := range rig.EventsOf[pocketmq.UnconsumedDeleted](&h.events) {
 		if e.Group == "g" && e.Topic == "popped" {
 			reported += e.Messages
 		}

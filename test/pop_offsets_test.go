@@ -13,18 +13,19 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestPopStateSurvivesACrashOrFailover(t *testing.T) {
 	t.Parallel()
 	for name, slaves := range map[string]int{"crash": 0, "failover": 2} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cfg := pocketmq.BrokerConfig{}
 				if slaves > 0 {
 					cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 				}
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: pair(slaves, cfg)})
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: rig.Pair(slaves, cfg)})
 				time.Sleep(10 * time.Second)
 				sendBodies(t, c, "a", "b", "c", "d", "e")
 				p, start := newRawPopper(t, c), time.Now()
@@ -49,8 +50,8 @@ func TestPopStateSurvivesACrashOrFailover(t *testing.T) {
 }
 
 func TestPopLongPollDoesNotDelayAHandover(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: pair(1, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: rig.Pair(1, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})})
 		time.Sleep(10 * time.Second)
 		p, done := newRawPopper(t, c), make(chan error, 2)
 		for range 2 {
@@ -70,7 +71,7 @@ func TestPopLongPollDoesNotDelayAHandover(t *testing.T) {
 
 func TestPopFollowsChangesOfOffsets(t *testing.T) {
 	t.Parallel()
-	q := queue("T", "broker-a", 0)
+	q := rig.Queue("T", "broker-a", 0)
 	for name, tc := range map[string]struct {
 		change func(ctx context.Context, a *pocketmq.Admin, conn protocol.Handler) error
 		want   []string
@@ -90,7 +91,7 @@ func TestPopFollowsChangesOfOffsets(t *testing.T) {
 		}, []string{"b", "c", "d"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, p := popCluster(t, "a", "b", "c", "d")
 				old := p.next(4)
 				p.ackAll(old[0], old[2])
@@ -106,7 +107,7 @@ func TestPopFollowsChangesOfOffsets(t *testing.T) {
 				assert.ErrorIs(t, p.ack(old[3]), protocol.ErrInvalidReceipt)
 				p.ackAll(got...)
 
-				crashAndRestart(t, c)
+				rig.CrashAndRestart(t, c)
 				assert.Empty(t, newRawPopper(t, c).pop(protocol.PopMessageRequest{Poll: 3 * time.Minute}))
 				assert.Equal(t, [3]int64{4, 0, 0}, popProgress(t, c))
 			})
@@ -115,7 +116,7 @@ func TestPopFollowsChangesOfOffsets(t *testing.T) {
 }
 
 func TestPopStartsOverInARecreatedTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t, "a", "b")
 		old := p.next(2)
 		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "T"))
@@ -132,16 +133,16 @@ func TestPopAndPullTakeOverFromEachOther(t *testing.T) {
 	t.Parallel()
 	for name, idle := range map[string]time.Duration{"at once": 0, "after a sweep": 3 * time.Minute} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, p := popCluster(t, "a", "b", "c", "d")
 				got := p.pop(protocol.PopMessageRequest{MaxMessages: 3, Invisible: 20 * time.Second})
 				p.ackAll(got[0], got[2])
 
-				var in inbox
-				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+				var in rig.Inbox
+				co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
 				time.Sleep(10 * time.Second)
 				require.NoError(t, co.Shutdown(t.Context()))
-				assert.ElementsMatch(t, []string{"b", "d"}, in.bodies(), "only the unacknowledged messages")
+				assert.ElementsMatch(t, []string{"b", "d"}, in.Bodies(), "only the unacknowledged messages")
 				assert.Equal(t, [3]int64{4, 0, 0}, popProgress(t, c))
 				time.Sleep(idle)
 				assert.Equal(t, idle == 0, c.Master("broker-a").Status().PinnedPosition > 0)
@@ -157,27 +158,27 @@ func TestPopAndPullTakeOverFromEachOther(t *testing.T) {
 }
 
 func TestPopFromLastSkipsOnlyAnOldBacklog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := loneBroker(t, "", pocketmq.BrokerConfig{RetentionBytes: 12 << 10})
 		p, fromLast := newRawPopper(t, c), protocol.PopMessageRequest{FromLast: true}
-		fillLog(t, c)
+		rig.FillLog(t, c)
 		sendBodies(t, c, "young")
 		time.Sleep(time.Minute)
 		assert.Equal(t, []string{"young"}, poppedBodies(p.pop(fromLast)))
 		p.topic = "filler"
 		assert.Empty(t, p.pop(fromLast))
-		sendPlain(t, c, text("filler", "new"))
+		sendPlain(t, c, rig.Text("filler", "new"))
 		assert.Equal(t, []string{"new"}, poppedBodies(p.pop(fromLast)))
 	})
 }
 
 func TestRetentionSparesAPoppedMessageWhileAGroupNeedsIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := loneBroker(t, "", pocketmq.BrokerConfig{Retention: time.Minute})
 		sendBodies(t, c, "a")
 		p, q := newRawPopper(t, c), protocol.PopMessageRequest{Invisible: 10 * time.Minute}
 		p.pop(q)
-		fillLog(t, c)
+		rig.FillLog(t, c)
 		time.Sleep(10*time.Minute + 30*time.Second)
 		assert.Equal(t, []string{"a'"}, poppedBodies(p.pop(q)))
 		time.Sleep(14 * time.Minute)
@@ -189,10 +190,10 @@ func TestRetentionSparesAPoppedMessageWhileAGroupNeedsIt(t *testing.T) {
 }
 
 func TestPopContinuesPastACorruptMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{CacheBytes: -1})
 		sendBodies(t, c, "corrupted")
-		fillLog(t, c)
+		rig.FillLog(t, c)
 		sendBodies(t, c, "intact")
 		time.Sleep(10 * time.Second)
 		undo := flipStored(t, c.Master("broker-a").Dir(), "corrupted")
@@ -203,14 +204,14 @@ func TestPopContinuesPastACorruptMessage(t *testing.T) {
 		assert.Empty(t, p.pop(protocol.PopMessageRequest{Poll: time.Minute}))
 		assert.Equal(t, [3]int64{0, 1, 0}, popProgress(t, c))
 		undo()
-		crashAndRestart(t, c)
+		rig.CrashAndRestart(t, c)
 		assert.Equal(t, []string{"corrupted"}, poppedBodies(newRawPopper(t, c).pop(protocol.PopMessageRequest{Poll: time.Minute})))
 	})
 }
 
 // Without the reserve, the pin would keep the disk full and the full disk would keep the pin.
 func TestPopContinuesWhileTheDiskIsFull(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		const minFree = 1 << 20
 		var tight atomic.Bool
 		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{MinFreeBytes: minFree, FreeBytes: func(string) (int64, error) {
@@ -222,7 +223,7 @@ func TestPopContinuesWhileTheDiskIsFull(t *testing.T) {
 		sendBodies(t, c, "a")
 		p := newRawPopper(t, c)
 		p.next(1)
-		fillLog(t, c)
+		rig.FillLog(t, c)
 		tight.Store(true)
 		got := p.pop(protocol.PopMessageRequest{Poll: time.Hour})
 		assert.False(t, c.Master("broker-a").Status().Writable)
@@ -239,11 +240,11 @@ func TestPopFreesADiskThatKeptMessagesFill(t *testing.T) {
 	t.Parallel()
 	for slaves := range 2 {
 		t.Run(fmt.Sprint(slaves), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				const minFree = 1 << 20
 				var tight atomic.Bool
 				broker := pocketmq.BrokerConfig{KeepUnconsumed: true, MinFreeBytes: minFree, FreeBytes: func(dir string) (int64, error) {
-					if tight.Load() && len(logFiles(t, dir)) > 5 {
+					if tight.Load() && len(rig.LogFiles(t, dir)) > 5 {
 						return minFree / 5, nil
 					}
 					return 1 << 30, nil
@@ -255,16 +256,16 @@ func TestPopFreesADiskThatKeptMessagesFill(t *testing.T) {
 					cfg.Groups[0].Slaves, cfg.Subscriptions = 2*slaves, map[string][]string{"g": {"T"}}
 				})
 				for range 60 {
-					_, err := r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, smallFile/4)})
+					_, err := r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, rig.SmallFile/4)})
 					require.NoError(t, err)
 				}
 				tight.Store(true)
 				time.Sleep(20 * time.Second)
 				require.False(t, r.c.Master("broker-a").Status().Writable)
 				var handled atomic.Int64
-				consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Pop: true, Subscriptions: all("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+				rig.Consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Pop: true, Subscriptions: rig.All("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					if msgs[0].QueueOffset == 0 && msgs[0].ReconsumeTimes == 0 {
-						return errTrial
+						return rig.ErrTrial
 					}
 					handled.Add(1)
 					return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // likeRocketMQ513 reports success for a batch of ordered receipts, and commits none.
@@ -32,8 +33,8 @@ func TestOnlyOrderedReceiptsOfRocketMQAreAcknowledgedOneByOne(t *testing.T) {
 		"ordered at PocketMQ":   {orderly: true, wantBatches: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 				var batched atomic.Bool
 				edit := func(ctx context.Context, request protocol.Request, broker protocol.Handler) (any, error) {
 					_, isBatch := request.(*protocol.BatchAckRequest)
@@ -45,18 +46,18 @@ func TestOnlyOrderedReceiptsOfRocketMQAreAcknowledgedOneByOne(t *testing.T) {
 					}
 					return broker.Handle(ctx, request)
 				}
-				sendBodies(t, c, numbers(8)...)
-				var got inbox
-				consumer(t, c, pocketmq.ConsumerConfig{
-					Group: "G", Subscriptions: all("T"), Transport: editedTransport{c.Transport(), edit},
+				sendBodies(t, c, rig.Numbers(8)...)
+				var got rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{
+					Group: "G", Subscriptions: rig.All("T"), Transport: rig.EditedTransport{Transport: c.Transport(), Edit: edit},
 					Pop: true, Orderly: tc.orderly, BatchSize: 4,
 					Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-						got.put("", msgs)
+						got.Put("", msgs)
 						return nil
 					},
 				})
 				time.Sleep(150 * time.Second)
-				assert.Equal(t, numbers(8), got.bodies())
+				assert.Equal(t, rig.Numbers(8), got.Bodies())
 				assert.Equal(t, tc.wantBatches, batched.Load())
 			})
 		})

@@ -14,27 +14,28 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // hanging is a member of group billing whose handlers consume 300 messages quickly, and then block.
 type hanging struct {
 	*pocketmq.Consumer
 	calls atomic.Int64
-	got   inbox // also the blocked calls
+	got   rig.Inbox // also the blocked calls
 }
 
 func startHanging(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig) *hanging {
 	h := new(hanging)
-	cfg.Group, cfg.Subscriptions, cfg.Pop, cfg.Concurrency = "billing", all("orders"), true, 2
+	cfg.Group, cfg.Subscriptions, cfg.Pop, cfg.Concurrency = "billing", rig.All("orders"), true, 2
 	cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-		h.got.put("", msgs)
+		h.got.Put("", msgs)
 		if h.calls.Add(1) > 300 {
 			<-ctx.Done()
 		}
 		time.Sleep(time.Microsecond) // virtual time then waits for the other worker's pop, which fills the window
 		return ctx.Err()
 	}
-	h.Consumer = consumer(t, c, cfg)
+	h.Consumer = rig.Consumer(t, c, cfg)
 	time.Sleep(20 * time.Millisecond)
 	require.EqualValues(t, 302, h.calls.Load())
 	return h
@@ -43,16 +44,16 @@ func startHanging(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig
 // waiting returns how many messages the member has prefetched.
 func (h *hanging) waiting() int64 { return h.Status().Received - h.calls.Load() }
 
-func startBilling(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig) *inbox {
-	got := new(inbox)
-	cfg.Group, cfg.Subscriptions, cfg.Pop, cfg.Handler = "billing", all("orders"), true, got.handler("")
-	consumer(t, c, cfg)
+func startBilling(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig) *rig.Inbox {
+	got := new(rig.Inbox)
+	cfg.Group, cfg.Subscriptions, cfg.Pop, cfg.Handler = "billing", rig.All("orders"), true, got.Handler("")
+	rig.Consumer(t, c, cfg)
 	return got
 }
 
 func backlogOf(t *testing.T, n int, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	cfg.Topics = map[string]int{"orders": 4}
-	c := run(t, cfg)
+	c := rig.Run(t, cfg)
 	publishNumbers(t, c, n)
 	return c
 }
@@ -77,16 +78,16 @@ func TestAMemberHandsBackWhatItHasPrefetched(t *testing.T) {
 		"Shutdown": {func(t *testing.T, h *hanging) { go func() { _ = h.Shutdown(context.WithoutCancel(t.Context())) }() }, 10 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 				c := backlogOf(t, 1000, pocketmq.ClusterConfig{Transport: over})
 				h := startHanging(t, c, pocketmq.ConsumerConfig{})
 				require.Greater(t, h.waiting(), int64(32))
 				other := startBilling(t, c, pocketmq.ConsumerConfig{})
 				tt.act(t, h)
 				time.Sleep(tt.within)
-				assert.ElementsMatch(t, numbers(1000), append(h.got.bodies(), other.bodies()...))
-				for _, a := range other.arrivals() {
-					require.Zero(t, a.msg.ReconsumeTimes)
+				assert.ElementsMatch(t, rig.Numbers(1000), append(h.got.Bodies(), other.Bodies()...))
+				for _, a := range other.Arrivals() {
+					require.Zero(t, a.Msg.ReconsumeTimes)
 				}
 				assert.LessOrEqual(t, requestsAt(c, protocol.CodeChangeInvisibleTime), int64(16), "in batches")
 			})
@@ -96,12 +97,12 @@ func TestAMemberHandsBackWhatItHasPrefetched(t *testing.T) {
 
 // Pops of one millisecond have the same pop time, so that does not tell them apart.
 func TestAHandBackCoversOnlyTheMembersOwnPops(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
 		publishNumbers(t, c, 2000)
-		conn := protocol.FromBrokerConn(dial(t, c, "broker-a"))
+		conn := protocol.FromBrokerConn(rig.Dial(t, c, "broker-a"))
 		var calls, held atomic.Int64
-		member := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true, Concurrency: 2,
+		member := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Pop: true, Concurrency: 2,
 			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error {
 				if calls.Add(1) > 500 {
 					<-ctx.Done()
@@ -120,7 +121,7 @@ func TestAHandBackCoversOnlyTheMembersOwnPops(t *testing.T) {
 		member.Pause()
 		other := startBilling(t, c, pocketmq.ConsumerConfig{})
 		time.Sleep(time.Second)
-		assert.EqualValues(t, 2000-calls.Load()-held.Load(), len(other.bodies()))
+		assert.EqualValues(t, 2000-calls.Load()-held.Load(), len(other.Bodies()))
 	})
 }
 
@@ -128,7 +129,7 @@ func TestACrashMakesNoDeadLetterOfAPrefetchedMessage(t *testing.T) {
 	t.Parallel()
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprint("the broker restarts: ", restart), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, cfg := backlogOf(t, 1000, pocketmq.ClusterConfig{}), pocketmq.ConsumerConfig{MaxReconsume: pocketmq.NoRetries}
 				h := startHanging(t, c, cfg)
 				require.Greater(t, h.waiting(), int64(32))
@@ -139,16 +140,16 @@ func TestACrashMakesNoDeadLetterOfAPrefetchedMessage(t *testing.T) {
 				}
 				other := startBilling(t, c, cfg)
 				time.Sleep(2 * time.Minute)
-				assert.Equal(t, numbers(1000), slices.Compact(slices.Sorted(slices.Values(append(h.got.bodies(), other.bodies()...)))))
+				assert.Equal(t, rig.Numbers(1000), slices.Compact(slices.Sorted(slices.Values(append(h.got.Bodies(), other.Bodies()...)))))
 			})
 		})
 	}
 }
 
 func TestAMessageThatCrashesEveryConsumerBecomesADeadLetter(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := backlogOf(t, 400, pocketmq.ClusterConfig{})
-		conn := protocol.FromBrokerConn(dial(t, c, "broker-a"))
+		conn := protocol.FromBrokerConn(rig.Dial(t, c, "broker-a"))
 		pop := func() *protocol.PopMessageResponse { // never acknowledged
 			resp, err := protocol.Call(t.Context(), conn, &protocol.PopMessageRequest{
 				Group: "billing", Topic: "orders", MaxMessages: 1, Prefetch: 4, Invisible: time.Second, MaxReconsumeTimes: new(int32(0)),
@@ -187,8 +188,8 @@ func TestTheWindowHasLimits(t *testing.T) {
 		"priorities":      {topic: pocketmq.TopicConfig{MessageType: pocketmq.MessageTypePriority}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Strict: tt.strict})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Strict: tt.strict})
 				tt.topic.Name, tt.topic.ReadQueues = "orders", 4
 				require.NoError(t, c.Admin().CreateTopic(t.Context(), tt.topic))
 				mqtest.Publish(t, c, slices.Repeat([]*pocketmq.Message{{Topic: "orders", Body: make([]byte, tt.size+1)}}, 350+int(tt.most))...)
@@ -199,11 +200,11 @@ func TestTheWindowHasLimits(t *testing.T) {
 }
 
 func TestMembersWithSlowHandlersPrefetchNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := backlogOf(t, 0, pocketmq.ClusterConfig{})
 		var members []*pocketmq.Consumer
 		for range 2 {
-			members = append(members, consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true,
+			members = append(members, rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Pop: true,
 				Handler: func(context.Context, []*pocketmq.MessageExt) error { time.Sleep(100 * time.Millisecond); return nil }}))
 		}
 		publishNumbers(t, c, 400)
@@ -215,13 +216,13 @@ func TestMembersWithSlowHandlersPrefetchNothing(t *testing.T) {
 }
 
 func TestSlowAcknowledgementsSlowThePops(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := backlogOf(t, 5000, pocketmq.ClusterConfig{})
-		got := new(inbox)
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true, Concurrency: 4,
+		got := new(rig.Inbox)
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Pop: true, Concurrency: 4,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				time.Sleep(10 * time.Microsecond)
-				got.put("", msgs)
+				got.Put("", msgs)
 				return nil
 			}})
 		time.Sleep(2 * time.Millisecond)
@@ -232,30 +233,30 @@ func TestSlowAcknowledgementsSlowThePops(t *testing.T) {
 		assert.Less(t, co.Status().Received-before, int64(1200))
 		slow.Remove()
 		time.Sleep(2 * time.Second)
-		assert.Equal(t, numbers(5000), got.bodies())
+		assert.Equal(t, rig.Numbers(5000), got.Bodies())
 	})
 }
 
 func TestRetriesAndPulledQueuesKeepTheirTurnBesideAWindow(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4, "pulled": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4, "pulled": 1}})
 		require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "billing", "orders", pocketmq.ConsumeMode{Pop: true}))
-		got := new(inbox)
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders", "pulled"), BrokerAssignment: true, Concurrency: 4,
+		got := new(rig.Inbox)
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders", "pulled"), BrokerAssignment: true, Concurrency: 4,
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				time.Sleep(100 * time.Microsecond)
-				got.put("", msgs)
+				got.Put("", msgs)
 				if string(msgs[0].Body) == "1000" && msgs[0].ReconsumeTimes == 0 {
-					return pocketmq.RetryIn(errTrial, 10*time.Millisecond)
+					return pocketmq.RetryIn(rig.ErrTrial, 10*time.Millisecond)
 				}
 				return nil
 			}})
 		time.Sleep(time.Second)
 		publishNumbers(t, c, 5000)
 		time.Sleep(30 * time.Millisecond)
-		mqtest.Publish(t, c, text("pulled", "x"))
+		mqtest.Publish(t, c, rig.Text("pulled", "x"))
 		time.Sleep(30 * time.Millisecond)
-		bodies := got.bodies()
+		bodies := got.Bodies()
 		require.Less(t, len(bodies), 4000, "the backlog lasts")
 		assert.Contains(t, bodies, "x")
 		assert.Len(t, slices.DeleteFunc(bodies, func(body string) bool { return body != "1000" }), 2)
@@ -271,7 +272,7 @@ func TestARefusedHandBackIsRepeated(t *testing.T) {
 		"full disk": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.FullDisk("broker-a", 0, true)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c := backlogOf(t, 1000, pocketmq.ClusterConfig{})
 				h := startHanging(t, c, pocketmq.ConsumerConfig{})
 				refuse(t, c)
@@ -279,31 +280,31 @@ func TestARefusedHandBackIsRepeated(t *testing.T) {
 				require.NoError(t, c.FullDisk("broker-a", 0, false))
 				other := startBilling(t, c, pocketmq.ConsumerConfig{})
 				time.Sleep(15 * time.Second)
-				assert.ElementsMatch(t, numbers(1000), append(h.got.bodies(), other.bodies()...))
+				assert.ElementsMatch(t, rig.Numbers(1000), append(h.got.Bodies(), other.Bodies()...))
 			})
 		})
 	}
 }
 
 func TestAnAcknowledgementIsRepeatedWhileTheBrokerIsBusy(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := backlogOf(t, 1000, pocketmq.ClusterConfig{})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeBatchAck, Times: 3, Err: protocol.Errorf(protocol.SystemBusy, "busy")})
 		got := startBilling(t, c, pocketmq.ConsumerConfig{})
 		time.Sleep(2 * time.Minute)
-		assert.Equal(t, numbers(1000), got.bodies())
+		assert.Equal(t, rig.Numbers(1000), got.Bodies())
 	})
 }
 
 // startFast starts a member whose one worker takes 10 µs per message, and returns with its window open.
-func startFast(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig, got *inbox) *pocketmq.Consumer {
-	cfg.Group, cfg.Subscriptions, cfg.Concurrency = "billing", all("orders"), 1
+func startFast(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig, got *rig.Inbox) *pocketmq.Consumer {
+	cfg.Group, cfg.Subscriptions, cfg.Concurrency = "billing", rig.All("orders"), 1
 	cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-		got.put("", msgs)
+		got.Put("", msgs)
 		time.Sleep(10 * time.Microsecond)
 		return nil
 	}
-	co := consumer(t, c, cfg)
+	co := rig.Consumer(t, c, cfg)
 	for status := co.Status(); status.Received < 300 || status.Received-status.Consumed < 120; status = co.Status() {
 		require.Less(t, status.Received, int64(2000))
 		time.Sleep(100 * time.Microsecond)
@@ -312,13 +313,13 @@ func startFast(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig, g
 }
 
 func TestANewFilterAppliesToPrefetchedMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, got := backlogOf(t, 2000, pocketmq.ClusterConfig{}), new(inbox)
+	rig.Bubble(t, func(t *testing.T) {
+		c, got := backlogOf(t, 2000, pocketmq.ClusterConfig{}), new(rig.Inbox)
 		co := startFast(t, c, pocketmq.ConsumerConfig{Pop: true}, got)
 		require.NoError(t, co.Subscribe(t.Context(), "orders", pocketmq.Tags("none")))
-		before := len(got.bodies())
+		before := len(got.Bodies())
 		time.Sleep(2 * time.Minute)
-		assert.LessOrEqual(t, len(got.bodies())-before, 1)
+		assert.LessOrEqual(t, len(got.Bodies())-before, 1)
 	})
 }
 
@@ -326,23 +327,23 @@ func TestAChangeToPullsRepeatsNoPrefetchedMessage(t *testing.T) {
 	t.Parallel()
 	for members := 1; members <= 2; members++ {
 		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c, got := backlogOf(t, 4000, pocketmq.ClusterConfig{}), new(inbox)
+			rig.Bubble(t, func(t *testing.T) {
+				c, got := backlogOf(t, 4000, pocketmq.ClusterConfig{}), new(rig.Inbox)
 				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "billing", "orders", pocketmq.ConsumeMode{Pop: true}))
 				for range members {
 					startFast(t, c, pocketmq.ConsumerConfig{BrokerAssignment: true}, got)
 				}
 				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "billing", "orders", pocketmq.ConsumeMode{}))
 				time.Sleep(time.Second)
-				assert.Len(t, slices.Compact(got.bodies()), 4000)
-				assert.Len(t, got.bodies(), 4000)
+				assert.Len(t, slices.Compact(got.Bodies()), 4000)
+				assert.Len(t, got.Bodies(), 4000)
 			})
 		})
 	}
 }
 
 func TestAnUnsubscribeThatTimesOutHandsBackTheRunningMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, cfg := backlogOf(t, 1000, pocketmq.ClusterConfig{}), pocketmq.ConsumerConfig{MaxReconsume: pocketmq.NoRetries}
 		h := startHanging(t, c, cfg)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -350,37 +351,37 @@ func TestAnUnsubscribeThatTimesOutHandsBackTheRunningMessages(t *testing.T) {
 		require.ErrorIs(t, h.Unsubscribe(ctx, "orders"), pocketmq.ErrHandlersRunning)
 		other := startBilling(t, c, cfg)
 		time.Sleep(time.Second)
-		assert.Len(t, other.bodies(), 700)
+		assert.Len(t, other.Bodies(), 700)
 	})
 }
 
 func TestBatchesOfOtherQueuesDoNotWaitForABusyWorker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for id := range 4 {
-			require.NoError(t, second(p.SendTo(t.Context(), queue("orders", "broker-a", id), text("orders", "%d", id))))
+			require.NoError(t, rig.ErrorOf(p.SendTo(t.Context(), rig.Queue("orders", "broker-a", id), rig.Text("orders", "%d", id))))
 		}
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true, Concurrency: 1, BatchSize: 4,
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Pop: true, Concurrency: 1, BatchSize: 4,
 			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() }})
 		time.Sleep(time.Millisecond)
 		other := startBilling(t, c, pocketmq.ConsumerConfig{})
 		time.Sleep(149 * time.Millisecond)
-		require.Len(t, other.bodies(), 3)
-		assert.Zero(t, other.arrivals()[0].msg.ReconsumeTimes)
+		require.Len(t, other.Bodies(), 3)
+		assert.Zero(t, other.Arrivals()[0].Msg.ReconsumeTimes)
 	})
 }
 
 func TestShutdownRepeatsARefusedAcknowledgement(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := backlogOf(t, 1, pocketmq.ClusterConfig{})
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true,
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Pop: true,
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { time.Sleep(time.Second); return nil }})
 		time.Sleep(time.Millisecond)
 		c.Inject(pocketmq.Fault{Code: protocol.CodeAckMessage, Times: 1, Err: protocol.Errorf(protocol.SystemBusy, "busy")})
 		require.NoError(t, co.Shutdown(t.Context()))
 		other := startBilling(t, c, pocketmq.ConsumerConfig{})
 		time.Sleep(2 * time.Minute)
-		assert.Empty(t, other.bodies())
+		assert.Empty(t, other.Bodies())
 	})
 }

@@ -12,22 +12,23 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestAWaitingRetryKeepsOnlyItsOwnSpaceWithoutDurable(t *testing.T) {
 	t.Parallel()
-	const retentionBytes = 16 * smallFile
+	const retentionBytes = 16 * rig.SmallFile
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{
 		"Pop": {Pop: true}, "Orderly": {Orderly: true}, "Orderly Pop": {Pop: true, Orderly: true}, "LiteTopics": {LiteTopics: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cluster := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{
-					{Name: "broker-a", Config: pocketmq.BrokerConfig{RetentionBytes: retentionBytes, CommitLogFileSize: smallFile}},
+					{Name: "broker-a", Config: pocketmq.BrokerConfig{RetentionBytes: retentionBytes, CommitLogFileSize: rig.SmallFile}},
 				}}
 				wantError := cfg.Pop || cfg.LiteTopics // the broker does not know the error of a pulled orderly message
 				retried := make(chan time.Time, 2)     // room for a duplicate
-				cfg.Group, cfg.Subscriptions, cfg.From = "G", all("T"), pocketmq.FromFirstOffset
+				cfg.Group, cfg.Subscriptions, cfg.From = "G", rig.All("T"), pocketmq.FromFirstOffset
 				cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 					switch {
 					case string(m.Body) != "job":
@@ -46,23 +47,23 @@ func TestAWaitingRetryKeepsOnlyItsOwnSpaceWithoutDurable(t *testing.T) {
 					}
 					return m
 				}
-				c := run(t, cluster)
-				consumer(t, c, cfg)
+				c := rig.Run(t, cluster)
+				rig.Consumer(t, c, cfg)
 				due := time.Now().Add(time.Hour)
 				mqtest.Publish(t, c, message([]byte("job")))
-				p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
 				for range 300 {
 					time.Sleep(time.Second)
-					_, err := p.Send(t.Context(), message(make([]byte, smallFile/4)))
+					_, err := p.Send(t.Context(), message(make([]byte, rig.SmallFile/4)))
 					require.NoError(t, err)
 				}
 				time.Sleep(2 * time.Minute)
-				assert.LessOrEqual(t, c.Master("broker-a").Metrics().Store.LogBytes, int64(retentionBytes+2*smallFile))
+				assert.LessOrEqual(t, c.Master("broker-a").Metrics().Store.LogBytes, int64(retentionBytes+2*rig.SmallFile))
 
 				killCluster(t, c)
-				c = run(t, cluster)
-				consumer(t, c, cfg)
-				sleepUntil(due.Add(time.Minute))
+				c = rig.Run(t, cluster)
+				rig.Consumer(t, c, cfg)
+				rig.SleepUntil(due.Add(time.Minute))
 				require.Len(t, retried, 1)
 				assert.WithinRange(t, <-retried, due, due.Add(time.Second))
 				mqtest.WaitConsumed(t, c, "G")

@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func (p rawPopper) changeWith(m poppedMessage, q protocol.ChangeInvisibleTimeRequest) poppedMessage {
@@ -29,13 +30,13 @@ func (p rawPopper) changeWith(m poppedMessage, q protocol.ChangeInvisibleTimeReq
 }
 
 func TestASuspendedDeliveryUsesUpNoAttempt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t, "a")
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: 1}))
 		waiting, suspend := protocol.PopMessageRequest{Poll: 2 * time.Minute}, protocol.ChangeInvisibleTimeRequest{Invisible: time.Second, Suspend: true}
 		p.next(1)
 		p.changeWith(p.changeWith(p.pop(waiting)[0], suspend), suspend)
-		crashAndRestart(t, c)
+		rig.CrashAndRestart(t, c)
 		p = newRawPopper(t, c)
 		got := p.pop(waiting)
 		require.Equal(t, []string{"a'"}, poppedBodies(got), "two suspensions of the last attempt")
@@ -46,7 +47,7 @@ func TestASuspendedDeliveryUsesUpNoAttempt(t *testing.T) {
 }
 
 func TestARenewalKeepsTheReceiptAndMayBeLate(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		_, p := popCluster(t, "a")
 		m := p.next(1)[0]
 		time.Sleep(61 * time.Second)
@@ -60,12 +61,12 @@ func TestAnOrderedPopRepeatsWhatWasAcknowledgedOutOfOrder(t *testing.T) {
 	t.Parallel()
 	for most, want := range map[int][]string{3: {"1'", "2", "3"}, 1: {"1'", "2", "3"}} {
 		t.Run(fmt.Sprint(most), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, p := popCluster(t, "0", "1", "2", "3")
 				got := p.pop(protocol.PopMessageRequest{MaxMessages: 3, Order: true})
 				p.ackAll(got[0], got[2])
 				p.changeWith(got[1], protocol.ChangeInvisibleTimeRequest{})
-				crashAndRestart(t, c)
+				rig.CrashAndRestart(t, c)
 				p = newRawPopper(t, c)
 				var again []string
 				for range 3 / most {
@@ -84,13 +85,13 @@ func TestAnOrderedPopWithoutRetriesGivesUpOnOneMessageAtATime(t *testing.T) {
 	t.Parallel()
 	for name, group := range map[string]pocketmq.GroupConfig{"dead letter": {MaxReconsume: pocketmq.NoRetries}, "dropped": {RetryQueues: -1}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, p := popCluster(t, "a", "b", "c", "d")
 				group.Name = "g"
 				require.NoError(t, c.Admin().CreateGroup(t.Context(), group))
 				ordered := protocol.PopMessageRequest{Order: true, Poll: 90 * time.Second}
 				p.ackAll(p.pop(ordered)[0])
-				crashAndRestart(t, c)
+				rig.CrashAndRestart(t, c)
 				assert.Equal(t, []string{"c", "d"}, poppedBodies(newRawPopper(t, c).pop(ordered)))
 			})
 		})
@@ -98,20 +99,20 @@ func TestAnOrderedPopWithoutRetriesGivesUpOnOneMessageAtATime(t *testing.T) {
 }
 
 func TestAPopConsumerWithoutAdminRightsHasItsGroupsLimit(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := shop(t, over)
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "billing", MaxReconsume: 18}))
 		var calls atomic.Int32
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Credentials: keyOf("reader"), Pop: true, Handler: func(context.Context, []*pocketmq.MessageExt) error {
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Credentials: rig.KeyOf("reader"), Pop: true, Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			calls.Add(1)
-			return pocketmq.RetryAfter(errTrial, 1)
+			return pocketmq.RetryAfter(rig.ErrTrial, 1)
 		}})
-		mqtest.Publish(t, c, text("orders", "a"))
+		mqtest.Publish(t, c, rig.Text("orders", "a"))
 		time.Sleep(20 * time.Second)
 		assert.EqualValues(t, 19, calls.Load())
 		dead := mqtest.DeadLetters(t, c, "billing")
 		require.Len(t, dead, 1)
-		assert.Equal(t, errTrial.Error(), dead[0].LastError())
+		assert.Equal(t, rig.ErrTrial.Error(), dead[0].LastError())
 	})
 }
 
@@ -119,22 +120,22 @@ func TestAChangeOfModeRepeatsOnlyUnfinishedMessages(t *testing.T) {
 	t.Parallel()
 	for _, pop := range []bool{true, false} {
 		t.Run(fmt.Sprint("from POP ", pop), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: pop}))
-				var got inbox
+				var got rig.Inbox
 				for range 3 {
-					consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), BrokerAssignment: true, MaxReconsume: 2, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-						got.put("", msgs)
+					rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), BrokerAssignment: true, MaxReconsume: 2, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+						got.Put("", msgs)
 						return failOn("0")(ctx, string(msgs[0].Body))
 					}})
 				}
 				time.Sleep(time.Second)
-				sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 80)
+				sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 80)
 				time.Sleep(time.Second)
 				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: !pop}))
 				time.Sleep(time.Minute)
-				assert.Equal(t, append([]string{"0", "0"}, numbers(80)...), got.bodies())
+				assert.Equal(t, append([]string{"0", "0"}, rig.Numbers(80)...), got.Bodies())
 				assert.Equal(t, []string{"0"}, messageBodies(mqtest.DeadLetters(t, c, "G")))
 			})
 		})
@@ -145,35 +146,35 @@ func TestAChangeOfModeRepeatsNothingBehindARunningHandler(t *testing.T) {
 	t.Parallel()
 	for _, pop := range []bool{true, false} {
 		t.Run(fmt.Sprint("from POP ", pop), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: pop}))
-				var got inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), BrokerAssignment: true, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+				var got rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), BrokerAssignment: true, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 					assert.Zero(t, msgs[0].ReconsumeTimes)
-					got.put("", msgs)
+					got.Put("", msgs)
 					if string(msgs[0].Body) == "0" {
 						return succeedAfter(30*time.Second)(ctx, "")
 					}
 					return nil
 				}})
-				sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 40)
+				sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 40)
 				time.Sleep(25 * time.Second)
 				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: !pop}))
 				time.Sleep(time.Minute)
-				assert.Equal(t, append([]string{"0"}, numbers(40)...), got.bodies())
+				assert.Equal(t, append([]string{"0"}, rig.Numbers(40)...), got.Bodies())
 			})
 		})
 	}
 }
 
 func TestAPullConsumerCanSeekBackOverWhatPopHasFinished(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, p := popCluster(t, numbers(30)...)
+	rig.Bubble(t, func(t *testing.T) {
+		c, p := popCluster(t, rig.Numbers(30)...)
 		p.ackAll(p.next(30)...)
-		co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("T")})
+		co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: rig.All("T")})
 		require.NoError(t, err)
-		require.NoError(t, co.Seek(t.Context(), queue("T", "broker-a", 0), 0))
+		require.NoError(t, co.Seek(t.Context(), rig.Queue("T", "broker-a", 0), 0))
 		require.NoError(t, co.Commit(t.Context()))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -183,30 +184,30 @@ func TestAPullConsumerCanSeekBackOverWhatPopHasFinished(t *testing.T) {
 				got = append(got, string(m.Body))
 			}
 		}
-		assert.Equal(t, numbers(30), got)
+		assert.Equal(t, rig.Numbers(30), got)
 	})
 }
 
 func TestAPopConsumerHandlesTheDeadLettersOfAnotherGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "first", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(errTrial) }})
-		var got inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all(message.DLQTopic("first")), Pop: true, MaxReconsume: pocketmq.NoRetries, Handler: got.handler("")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "first", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(rig.ErrTrial) }})
+		var got rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All(message.DLQTopic("first")), Pop: true, MaxReconsume: pocketmq.NoRetries, Handler: got.Handler("")})
 		sendBodies(t, c, "a")
 		time.Sleep(10 * time.Second)
-		assert.Equal(t, []string{"a"}, got.bodies())
+		assert.Equal(t, []string{"a"}, got.Bodies())
 	})
 }
 
 func TestTheReceiptOfARetryIsValidWithTheSubscribedTopic(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"dev%T": 1}, Transport: over})
-		former := consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Namespace: "dev", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return errTrial }})
-		mqtest.Publish(t, c, text("dev%T", "a"))
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"dev%T": 1}, Transport: over})
+		former := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Namespace: "dev", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return rig.ErrTrial }})
+		mqtest.Publish(t, c, rig.Text("dev%T", "a"))
 		time.Sleep(time.Second)
 		require.NoError(t, former.Close())
-		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Namespace: "dev"})
+		co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Namespace: "dev"})
 		got := receiveFor(t, co, 15*time.Second)
 		require.Len(t, got, 1)
 		require.NoError(t, co.ChangeInvisibleDuration(t.Context(), got[0], time.Second))
@@ -216,33 +217,6 @@ func TestTheReceiptOfARetryIsValidWithTheSubscribedTopic(t *testing.T) {
 		assert.Equal(t, "T", got[0].Topic)
 		assert.Empty(t, receiveFor(t, co, 5*time.Second))
 	})
-}
-
-// editedTransport lets edit serve the requests of clients to brokers.
-type editedTransport struct {
-	pocketmq.Transport
-	edit func(context.Context, protocol.Request, protocol.Handler) (any, error)
-}
-
-type editedConn struct {
-	protocol.BrokerConn
-	over editedTransport
-}
-
-func (e editedTransport) DialBroker(ctx context.Context, d protocol.Dial) (protocol.BrokerConn, error) {
-	conn, err := e.Transport.DialBroker(ctx, d)
-	if err != nil {
-		return nil, err
-	}
-	return editedConn{conn, e}, nil
-}
-
-func (c editedConn) Handle(ctx context.Context, q protocol.Request) (any, error) {
-	return c.over.edit(ctx, q, protocol.FromBrokerConn(c.BrokerConn))
-}
-
-func (c editedConn) PullMessage(ctx context.Context, q *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
-	return protocol.Call(ctx, c, q)
 }
 
 // likeRocketMQ511 lacks batch acknowledgements and PocketMQ's POP fields. It serves a message
@@ -298,47 +272,47 @@ func innerBatchBody() (body []byte) {
 }
 
 func TestPopConsumersWorkWithoutBatchAcknowledgements(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		old := editedTransport{c.Transport(), likeRocketMQ511}
-		sendBodies(t, c, numbers(8)...)
-		var got inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "push", Subscriptions: all("T"), Transport: old, Pop: true, BatchSize: 4, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-			got.put("", msgs)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		old := rig.EditedTransport{Transport: c.Transport(), Edit: likeRocketMQ511}
+		sendBodies(t, c, rig.Numbers(8)...)
+		var got rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "push", Subscriptions: rig.All("T"), Transport: old, Pop: true, BatchSize: 4, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+			got.Put("", msgs)
 			return succeedAfter(70*time.Second)(ctx, "") // each renewal replaces the receipts
 		}})
-		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Transport: old})
+		co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Transport: old})
 		require.NoError(t, co.Ack(t.Context(), receiveFor(t, co, time.Second)...))
 		assert.Empty(t, receiveFor(t, co, 150*time.Second))
-		assert.Equal(t, numbers(8), got.bodies())
+		assert.Equal(t, rig.Numbers(8), got.Bodies())
 	})
 }
 
 func TestInnerBatchesAreSplit(t *testing.T) {
 	t.Parallel()
 	start := func(t *testing.T, topic string) (*pocketmq.Cluster, pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, CompactedTopics: map[string]int{"table": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, CompactedTopics: map[string]int{"table": 1}})
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: topic, Keys: []string{"batch"}, Body: innerBatchBody()})
-		return c, editedTransport{c.Transport(), likeRocketMQ511}
+		return c, rig.EditedTransport{Transport: c.Transport(), Edit: likeRocketMQ511}
 	}
 	for name, tc := range map[string]struct {
 		orderly bool
 		want    []string
 	}{"push": {false, []string{"x", "y", "y", "z"}}, "orderly": {true, []string{"x", "y", "x", "y", "z"}}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, old := start(t, "T")
-				var got inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Transport: old, Pop: true, Orderly: tc.orderly, MaxReconsume: 1, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+				var got rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Transport: old, Pop: true, Orderly: tc.orderly, MaxReconsume: 1, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 					assert.Len(t, msgs, 1)
-					got.put("", msgs)
+					got.Put("", msgs)
 					return failOn("y")(ctx, string(msgs[0].Body))
 				}})
 				time.Sleep(90 * time.Second)
-				bodies := got.bodies()
-				for i, a := range got.arrivals() {
+				bodies := got.Bodies()
+				for i, a := range got.Arrivals() {
 					if tc.orderly {
-						bodies[i] = string(a.msg.Body)
+						bodies[i] = string(a.Msg.Body)
 					}
 				}
 				assert.Equal(t, tc.want, bodies)
@@ -347,9 +321,9 @@ func TestInnerBatchesAreSplit(t *testing.T) {
 		})
 	}
 	t.Run("SimpleConsumer", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			c, old := start(t, "T")
-			co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Transport: old})
+			co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Transport: old})
 			first, err := co.Receive(t.Context(), 2, 0)
 			require.NoError(t, err)
 			assert.Equal(t, []string{"x", "y"}, receivedBodies(first))
@@ -363,7 +337,7 @@ func TestInnerBatchesAreSplit(t *testing.T) {
 		})
 	})
 	t.Run("Table", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			c, old := start(t, "table")
 			table, err := c.StartTable(t.Context(), pocketmq.TableConfig{Topic: "table", Transport: old})
 			require.NoError(t, err)
@@ -377,17 +351,17 @@ func TestInnerBatchesAreSplit(t *testing.T) {
 }
 
 func TestACancelledReceiveHandsItsMessagesBack(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		sendBodies(t, c, "a")
-		slow := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Transport: editedTransport{c.Transport(), func(ctx context.Context, q protocol.Request, broker protocol.Handler) (any, error) {
+		slow := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Transport: rig.EditedTransport{Transport: c.Transport(), Edit: func(ctx context.Context, q protocol.Request, broker protocol.Handler) (any, error) {
 			if _, ok := q.(*protocol.PopMessageRequest); ok {
 				defer time.Sleep(2 * time.Second)
 			}
 			return broker.Handle(ctx, q)
 		}}})
 		assert.Empty(t, receiveFor(t, slow, time.Second))
-		got := receiveFor(t, simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{}), 2*time.Second)
+		got := receiveFor(t, rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{}), 2*time.Second)
 		require.Len(t, got, 1)
 		assert.Zero(t, got[0].ReconsumeTimes)
 	})
@@ -395,18 +369,18 @@ func TestACancelledReceiveHandsItsMessagesBack(t *testing.T) {
 
 // A master creates no dead letter in its first seconds, and an ordered queue waits for one.
 func TestRetentionReportsWhatAnOrderedQueueHeldBackDuringRestarts(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t))
 		require.NoError(t, r.c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: pocketmq.NoRetries}))
 		r.send("T", 0, 3, 5)
 		ordered := protocol.PopMessageRequest{Order: true, MaxMessages: 1, Invisible: time.Second}
 		require.Equal(t, []string{"0"}, poppedBodies(newRawPopper(t, r.c).pop(ordered)))
-		for end := time.Now().Add(pastRetention); time.Now().Before(end); {
-			crashAndRestart(t, r.c)
+		for end := time.Now().Add(rig.PastRetention); time.Now().Before(end); {
+			rig.CrashAndRestart(t, r.c)
 			time.Sleep(8 * time.Second)
 			require.Empty(t, newRawPopper(t, r.c).pop(ordered))
 		}
-		time.Sleep(2 * pastRetention) // the dead letter shares its file with the records that release its original
+		time.Sleep(2 * rig.PastRetention) // the dead letter shares its file with the records that release its original
 		assert.Empty(t, newRawPopper(t, r.c).pop(ordered))
 		assert.Equal(t, map[string]int64{"g T age": 2, "g %DLQ%g age": 1}, r.lost())
 	})

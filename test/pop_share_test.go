@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func billingLag(t *testing.T, c *pocketmq.Cluster) (lag int64) {
@@ -28,19 +29,19 @@ func billingLag(t *testing.T, c *pocketmq.Cluster) (lag int64) {
 }
 
 func TestShutdownAndUnsubscribeWaitForSharedAcknowledgements(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for _, shutdown := range []bool{true, false} {
-			c, got := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}}), new(inbox)
+			c, got := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}}), new(rig.Inbox)
 			publishNumbers(t, c, 1000)
 			c.Links().Delay("*", "broker-a", 2*time.Millisecond)
-			co := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true, Handler: got.handler("")})
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: rig.All("orders"), Pop: true, Handler: got.Handler("")})
 			time.Sleep(83 * time.Millisecond)
 			if shutdown {
 				require.NoError(t, co.Shutdown(t.Context()))
 			} else {
 				require.NoError(t, co.Unsubscribe(t.Context(), "orders"))
 			}
-			handled, requests := len(got.bodies()), int64(0)
+			handled, requests := len(got.Bodies()), int64(0)
 			require.Greater(t, handled, 100)
 			assert.EqualValues(t, handled, co.Status().Consumed)
 			if shutdown {
@@ -57,12 +58,12 @@ func TestShutdownAndUnsubscribeWaitForSharedAcknowledgements(t *testing.T) {
 }
 
 func TestALostAcknowledgementDelaysNoOther(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
 		publishNumbers(t, c, 16)
 		finish := make(chan struct{})
-		co := consumer(t, c, pocketmq.ConsumerConfig{
-			Group: "billing", Subscriptions: all("orders"), Pop: true,
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "billing", Subscriptions: rig.All("orders"), Pop: true,
 			Handler: func(context.Context, []*pocketmq.MessageExt) error { <-finish; return nil },
 		})
 		time.Sleep(time.Second)
@@ -79,10 +80,10 @@ func TestALostAcknowledgementDelaysNoOther(t *testing.T) {
 }
 
 func TestConcurrentAcknowledgementsShareAWriteAndKeepTheirOwnResults(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
 		publishNumbers(t, c, 20)
-		s, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "billing", Subscriptions: all("orders")})
+		s, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "billing", Subscriptions: rig.All("orders")})
 		require.NoError(t, err)
 		expired, err := s.Receive(t.Context(), 1, 10*time.Second)
 		require.NoError(t, err)
@@ -118,21 +119,21 @@ func TestSharedAckHistories(t *testing.T) {
 		if r.Seed%3 == 0 {
 			cfg.Dir, cfg.Durable, crash = t.TempDir(), true, (*pocketmq.Cluster).PowerOff
 		}
-		c, got := run(t, cfg), new(inbox)
+		c, got := rig.Run(t, cfg), new(rig.Inbox)
 		publishNumbers(t, c, n)
 		var calls atomic.Int64
 		returned := make(chan struct{}, 1)
 		every := 100 + random.Int64N(50)
 		start := func() *pocketmq.Consumer {
-			return consumer(t, c, pocketmq.ConsumerConfig{
-				Group: "billing", Subscriptions: all("orders"), Pop: true, InvisibleDuration: 10 * time.Minute, Concurrency: 2 + random.IntN(30),
+			return rig.Consumer(t, c, pocketmq.ConsumerConfig{
+				Group: "billing", Subscriptions: rig.All("orders"), Pop: true, InvisibleDuration: 10 * time.Minute, Concurrency: 2 + random.IntN(30),
 				Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					call := calls.Add(1)
 					time.Sleep(time.Duration(call%3) * time.Millisecond)
 					if call%50 == 7 && msgs[0].ReconsumeTimes == 0 {
 						return assert.AnError
 					}
-					got.put("", msgs)
+					got.Put("", msgs)
 					if call >= every && call%every < 2 {
 						select {
 						case returned <- struct{}{}:
@@ -163,11 +164,11 @@ func TestSharedAckHistories(t *testing.T) {
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		}
 		mqtest.WaitConsumed(t, c, "billing")
-		bodies := got.bodies()
+		bodies := got.Bodies()
 		if killsConsumer {
 			bodies = slices.Compact(bodies)
 		}
-		assert.ElementsMatch(t, numbers(n), bodies, "a running consumer repeats its acknowledgements, not the messages")
+		assert.ElementsMatch(t, rig.Numbers(n), bodies, "a running consumer repeats its acknowledgements, not the messages")
 		assert.Empty(t, mqtest.DeadLetters(t, c, "billing"))
 	})
 }

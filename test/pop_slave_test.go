@@ -8,15 +8,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // A slave has the POP state at once, and the committed offset only at its next sync.
 func TestASlaveDoesNotFilterAFailedMessageThatItsGroupHasPopped(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx := t.Context()
-		c := run(t, withSlaves(1))
+		c := rig.Run(t, rig.WithSlaves(1))
 		sendBodies(t, c, "finished", "failed")
-		popper := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+		popper := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
 		popped := receiveFor(t, popper, 4*time.Second)
 		require.Len(t, popped, 2)
 		require.NoError(t, popper.Ack(ctx, popped[0]))
@@ -25,9 +26,9 @@ func TestASlaveDoesNotFilterAFailedMessageThatItsGroupHasPopped(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		require.NoError(t, c.Kill("broker-a", 0))
 
-		var got inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("other")}, Handler: got.handler("")})
+		var got rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("other")}, Handler: got.Handler("")})
 		time.Sleep(time.Minute)
-		assert.Equal(t, []string{"failed"}, got.bodies())
+		assert.Equal(t, []string{"failed"}, got.Bodies())
 	})
 }

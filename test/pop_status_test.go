@@ -11,11 +11,12 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestAConsumersStatusListsItsPoppedQueuesApart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 		release := make(chan struct{})
 		defer close(release)
 		member, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
@@ -26,10 +27,10 @@ func TestAConsumersStatusListsItsPoppedQueuesApart(t *testing.T) {
 			},
 		})
 		require.NoError(t, err)
-		mqtest.Publish(t, c, text("T", "1"), text("T", "2"))
+		mqtest.Publish(t, c, rig.Text("T", "1"), rig.Text("T", "2"))
 		time.Sleep(time.Second)
 
-		info, err := dial(t, c, "broker-a").GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{Group: "g", ClientID: member.ClientID()})
+		info, err := rig.Dial(t, c, "broker-a").GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{Group: "g", ClientID: member.ClientID()})
 		require.NoError(t, err)
 		assert.Empty(t, info.Queues)
 		require.Len(t, info.PopQueues, 2)

@@ -10,18 +10,19 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestPopReadsALightQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: 1}))
-		light, sender := message.LightQueue("x"), producer(t, c, pocketmq.ProducerConfig{})
+		light, sender := message.LightQueue("x"), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func(body string) {
 			_, err := sender.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte(body), LightQueues: []string{light}})
 			assert.NoError(t, err)
 		}
-		sendBodies(t, c, numbers(9)...)
+		sendBodies(t, c, rig.Numbers(9)...)
 		p, waiting := rawPopper{t, newRawPopper(t, c).conn, light}, protocol.PopMessageRequest{Poll: 10 * time.Minute}
 		time.AfterFunc(time.Second, func() { send("a") })
 		assert.Equal(t, []string{"a"}, poppedBodies(p.pop(waiting)))
@@ -30,7 +31,7 @@ func TestPopReadsALightQueue(t *testing.T) {
 		require.Equal(t, []string{"b"}, poppedBodies(got))
 		assert.Equal(t, [2]int64{0, 1}, [2]int64{int64(got[0].Receipt.QueueID), got[0].Receipt.Offset})
 
-		crashAndRestart(t, c)
+		rig.CrashAndRestart(t, c)
 		p.conn = newRawPopper(t, c).conn
 		p.ackAll(got...)
 		assert.Equal(t, []string{"a'"}, poppedBodies(p.pop(waiting)))
@@ -41,12 +42,12 @@ func TestPopReadsALightQueue(t *testing.T) {
 }
 
 func TestPopReadsACompactedTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Topics: map[string]int{"filler": 1}, CompactedTopics: map[string]int{"T": 1},
-			Groups: pair(0, pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10, Retention: time.Minute}),
+			Groups: rig.Pair(0, pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10, Retention: time.Minute}),
 		})
-		sender := producer(t, c, pocketmq.ProducerConfig{})
+		sender := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		put := func(bodies ...string) {
 			for _, body := range bodies {
 				_, err := sender.Send(t.Context(), &pocketmq.Message{Topic: "T", Keys: []string{body[:1]}, Body: []byte(body)})
@@ -58,11 +59,11 @@ func TestPopReadsACompactedTopic(t *testing.T) {
 		assert.Equal(t, []string{"b1", "a2", "c2"}, poppedBodies(newRawPopper(t, c).next(32)))
 		put("a3")
 		popped := c.Master("broker-a").Status().SyncedPosition
-		fillLog(t, c)
+		rig.FillLog(t, c)
 		time.Sleep(10 * time.Minute)
 		assert.Greater(t, c.Master("broker-a").Status().MinPosition, max(popped, 10), "retention continues")
 
-		crashAndRestart(t, c)
+		rig.CrashAndRestart(t, c)
 		p := newRawPopper(t, c)
 		got := p.next(32)
 		assert.Equal(t, []string{"b1'", "c2'", "a3"}, poppedBodies(got))

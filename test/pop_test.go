@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // rawPopper is a POP consumer of group g at one broker.
@@ -125,15 +126,15 @@ func poppedBodies(msgs []poppedMessage) (bodies []string) {
 
 // popCluster has a topic T with one queue that holds the given bodies.
 func popCluster(t *testing.T, bodies ...string) (*pocketmq.Cluster, rawPopper) {
-	c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 	sendBodies(t, c, bodies...)
 	return c, newRawPopper(t, c)
 }
 
 func sendBodies(t *testing.T, c *pocketmq.Cluster, bodies ...string) {
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	for _, body := range bodies {
-		_, err := p.Send(t.Context(), text("T", "%s", body))
+		_, err := p.Send(t.Context(), rig.Text("T", "%s", body))
 		require.NoError(t, err)
 	}
 }
@@ -150,13 +151,13 @@ func popProgress(t *testing.T, c *pocketmq.Cluster) [3]int64 {
 }
 
 func popDeadLetters(t *testing.T, c *pocketmq.Cluster) []string {
-	return bodiesOf(queueContentAt(t, c, queue(message.DLQTopic("g"), "broker-a", 0), c.Master("broker-a").ID()))
+	return rig.BodiesOf(rig.QueueContentAt(t, c, rig.Queue(message.DLQTopic("g"), "broker-a", 0), c.Master("broker-a").ID()))
 }
 
 func TestPopsOfABacklogRunInParallel(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		const queues, perQueue, roundTrip = 12, 40, 20 * time.Millisecond
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}, Groups: pair(1, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}, Groups: rig.Pair(1, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})})
 		var bodies []string
 		for i := range queues * perQueue {
 			bodies = append(bodies, fmt.Sprint(i))
@@ -168,7 +169,7 @@ func TestPopsOfABacklogRunInParallel(t *testing.T) {
 		got := p.next(2)
 		assert.Contains(t, poppedBodies(got), string(expired[0].Body)+"'", "an expired message goes before the backlog of another queue")
 
-		links(t, c).Delay("broker-a/0", "broker-a/1", roundTrip/2)
+		rig.Links(t, c).Delay("broker-a/0", "broker-a/1", roundTrip/2)
 		together := func() (popped []poppedMessage) {
 			var each [4][]poppedMessage
 			var all sync.WaitGroup
@@ -193,7 +194,7 @@ func TestPopsOfABacklogRunInParallel(t *testing.T) {
 }
 
 func TestPopHoldsBackOnlyWhatWasReceived(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, hung := popCluster(t, "a", "b", "c", "d")
 		start, other := time.Now(), newRawPopper(t, c)
 		assert.Equal(t, []string{"a"}, poppedBodies(hung.pop(protocol.PopMessageRequest{MaxMessages: 1, Invisible: 1234 * time.Millisecond})))
@@ -213,13 +214,13 @@ func TestPopHoldsBackOnlyWhatWasReceived(t *testing.T) {
 		assert.Empty(t, other.pop(protocol.PopMessageRequest{Poll: 3 * time.Minute}))
 		assert.Equal(t, 3*time.Minute+1234*time.Millisecond, time.Since(start))
 		assert.Zero(t, c.Master("broker-a").Status().PinnedPosition, "an idle group pins nothing")
-		crashAndRestart(t, c)
+		rig.CrashAndRestart(t, c)
 		assert.Empty(t, newRawPopper(t, c).next(32))
 	})
 }
 
 func TestPopRefusesInvalidReceipts(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t, "a", "b", "c")
 		got := p.next(3)
 		for name, spoil := range map[string]func(*protocol.Ack){
@@ -261,8 +262,8 @@ func TestPopRefusesInvalidReceipts(t *testing.T) {
 }
 
 func TestPopRefusesBadRequests(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: pair(1, pocketmq.BrokerConfig{})})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: rig.Pair(1, pocketmq.BrokerConfig{})})
 		p := newRawPopper(t, c)
 		for want, q := range map[string]protocol.PopMessageRequest{
 			"1 to 32":    {MaxMessages: 33},
@@ -276,7 +277,7 @@ func TestPopRefusesBadRequests(t *testing.T) {
 		assert.ErrorContains(t, err, "0 receipts")
 		_, err = rawPopper{t, p.conn, "missing"}.tryPop(t.Context(), protocol.PopMessageRequest{})
 		assert.ErrorIs(t, err, pocketmq.ErrNoRoute)
-		_, err = rawPopper{t, protocol.FromBrokerConn(dialMember(t, c, "broker-a", 1)), "T"}.tryPop(t.Context(), protocol.PopMessageRequest{})
+		_, err = rawPopper{t, protocol.FromBrokerConn(rig.DialMember(t, c, "broker-a", 1)), "T"}.tryPop(t.Context(), protocol.PopMessageRequest{})
 		assert.ErrorIs(t, err, pocketmq.ErrNotMaster)
 
 		var wg sync.WaitGroup
@@ -295,8 +296,8 @@ func TestPopRefusesBadRequests(t *testing.T) {
 }
 
 func TestPopLongPollsTakeTurns(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 		p, start := newRawPopper(t, c), time.Now()
 		results := make(chan string, 6)
 		gone, leave := context.WithCancel(t.Context())
@@ -321,7 +322,7 @@ func TestPopLongPollsTakeTurns(t *testing.T) {
 }
 
 func TestPopChangeMovesTheDeadline(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		_, p := popCluster(t, "a", "b")
 		start, got := time.Now(), p.next(2)
 		later, err := p.change(got[0], 2*time.Minute)
@@ -341,7 +342,7 @@ func TestPopChangeMovesTheDeadline(t *testing.T) {
 }
 
 func TestPopPeekAndNotificationChangeNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t)
 		start := time.Now()
 		notified := func(poll time.Duration) bool {
@@ -379,9 +380,9 @@ func TestPopFilters(t *testing.T) {
 	t.Parallel()
 	for kind, expression := range map[string]string{"TAG": "Aa || C", "SQL92": "TAGS IN ('Aa', 'C')"} {
 		t.Run(kind, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c, p := popCluster(t)
-				sender := producer(t, c, pocketmq.ProducerConfig{})
+				sender := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				send := func(tag string, n int) {
 					batch := make([]*pocketmq.Message, n)
 					for i := range batch {
@@ -414,7 +415,7 @@ func TestPopFilters(t *testing.T) {
 }
 
 func TestPopInOrder(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t, "a", "b", "c", "d")
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: 1}))
 		start := time.Now()
@@ -441,7 +442,7 @@ func TestPopInOrder(t *testing.T) {
 }
 
 func TestPopMakesDeadLettersAfterTheLastRetry(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t, "a")
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: 2}))
 		var got []poppedMessage
@@ -455,7 +456,7 @@ func TestPopMakesDeadLettersAfterTheLastRetry(t *testing.T) {
 		synctest.Wait()
 		assert.Equal(t, [3]int64{1, 0, 0}, popProgress(t, c))
 
-		crashAndRestart(t, c)
+		rig.CrashAndRestart(t, c)
 		p = newRawPopper(t, c)
 		assert.Empty(t, p.pop(protocol.PopMessageRequest{Poll: time.Minute}))
 		p.topic = message.DLQTopic("g")
@@ -467,7 +468,7 @@ func TestPopMakesDeadLettersAfterTheLastRetry(t *testing.T) {
 }
 
 func TestPopDropsFailedMessagesWithoutRetryQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t, "a")
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", RetryQueues: -1}))
 		assert.Len(t, p.next(1), 1)
@@ -479,11 +480,11 @@ func TestPopDropsFailedMessagesWithoutRetryQueues(t *testing.T) {
 }
 
 func TestPopReadsTheHighestPriorityFirst(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
 		//lint:ignore SA1019 the deprecated field must keep working
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 3, Priority: true}))
-		p, sender := newRawPopper(t, c), producer(t, c, pocketmq.ProducerConfig{})
+		p, sender := newRawPopper(t, c), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func(priorities ...string) {
 			for _, priority := range priorities {
 				_, err := sender.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte(priority), Properties: map[string]string{"_SYS_MSG_PRIORITY_": priority}})
@@ -500,9 +501,9 @@ func TestPopReadsTheHighestPriorityFirst(t *testing.T) {
 }
 
 func TestPopServesEveryQueueInTurn(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		sendBodies(t, c, numbers(16)...)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		sendBodies(t, c, rig.Numbers(16)...)
 		p, queues := newRawPopper(t, c), map[int]int{}
 		for range 4 {
 			queues[p.next(1)[0].Queue.QueueID]++
@@ -516,11 +517,11 @@ func TestPopServesEveryQueueInTurn(t *testing.T) {
 }
 
 func TestPopLimitsTheSizeOfAResponse(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 3}})
-		conn := dial(t, c, "broker-a")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 3}})
+		conn := rig.Dial(t, c, "broker-a")
 		for id := range 3 {
-			q := rawMessage("T", strings.Repeat("x", 200<<10))
+			q := rig.RawMessage("T", strings.Repeat("x", 200<<10))
 			q.QueueID = id
 			_, err := conn.SendMessage(t.Context(), q)
 			require.NoError(t, err)
@@ -544,8 +545,8 @@ func (unreadResponses) Reserve(ctx context.Context, _ int) error {
 }
 
 func TestPopOfAClientThatDoesNotReadHoldsUpNoOther(t *testing.T) {
-	ofMemory(t, "the context of a call reaches the broker")
-	bubble(t, func(t *testing.T) {
+	rig.SkipUnlessMemory(t, "the context of a call reaches the broker")
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := popCluster(t)
 		ctx, cancel := context.WithCancel(protocol.WithAnswers(t.Context(), unreadResponses{}))
 		defer cancel()

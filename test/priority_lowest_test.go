@@ -11,18 +11,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestAKeyGetsTheLowestPriorityAndKeepsItsBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"plain": 3}, Groups: []pocketmq.BrokerGroup{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"plain": 3}, Groups: []pocketmq.BrokerGroup{
 			{Name: "broker-a"}, {Name: "broker-b", Config: pocketmq.BrokerConfig{ReversePriorities: true}},
 		}})
 		createPriorityTopic(t, c, 3)
 		lowest := map[string]int{"broker-a": 0, "broker-b": 2}
 		ctx := t.Context()
 		commit := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionCommit, nil }
-		p := producer(t, c, pocketmq.ProducerConfig{Group: "P",
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "P",
 			CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 				return commit(ctx)
 			}})
@@ -52,11 +53,11 @@ func TestAKeyGetsTheLowestPriorityAndKeepsItsBroker(t *testing.T) {
 }
 
 func TestTheKeysOfACompactedPriorityTopicKeepTheirQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"plain": 3}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"plain": 3}})
 		topic := pocketmq.TopicConfig{Name: "T", ReadQueues: 3, Compacted: true, MessageType: pocketmq.MessageTypePriority}
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), topic))
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		queueOf := func(topic, key string) int {
 			res, err := p.Send(t.Context(), &pocketmq.Message{Topic: topic, ShardingKey: key, Keys: []string{key}, Body: []byte("x")})
 			require.NoError(t, err)

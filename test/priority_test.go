@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func createPriorityTopic(t *testing.T, c *pocketmq.Cluster, queues int, brokers ...string) {
@@ -26,15 +27,15 @@ func withPriority(n int, m pocketmq.Message) *pocketmq.Message {
 }
 
 func TestEveryKindOfSendHonoursThePriority(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: []pocketmq.BrokerGroup{
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Groups: []pocketmq.BrokerGroup{
 			{Name: "broker-a"}, {Name: "broker-b", Config: pocketmq.BrokerConfig{ReversePriorities: true}},
 		}})
 		createPriorityTopic(t, c, 2, "broker-a")
 		createPriorityTopic(t, c, 3, "broker-b")
 		want := map[string][]int{"broker-a": {0, 1, 1, 1}, "broker-b": {2, 1, 0, 0}}
 		ctx := t.Context()
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendAll := func() {
 			var sends sync.WaitGroup
 			for i := range 200 {
@@ -62,8 +63,8 @@ func TestEveryKindOfSendHonoursThePriority(t *testing.T) {
 }
 
 func TestUrgentMessagesAndTheirRetriesPassABacklog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{})
 		createPriorityTopic(t, c, 2)
 		for range 6 {
 			mqtest.Publish(t, c, withPriority(0, pocketmq.Message{}))
@@ -71,7 +72,7 @@ func TestUrgentMessagesAndTheirRetriesPassABacklog(t *testing.T) {
 		mqtest.Publish(t, c, withPriority(1, pocketmq.Message{}))
 		mqtest.Publish(t, c, withPriority(2, pocketmq.Message{Delay: 3500 * time.Millisecond}))
 		got := make(chan string, 9)
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Pop: true, Concurrency: 1, From: pocketmq.FromFirstOffset,
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Pop: true, Concurrency: 1, From: pocketmq.FromFirstOffset,
 			Handler: func(_ context.Context, ms []*pocketmq.MessageExt) error {
 				got <- string(ms[0].Body)
 				time.Sleep(time.Second)
@@ -92,11 +93,11 @@ func TestUrgentMessagesAndTheirRetriesPassABacklog(t *testing.T) {
 func TestAPriorityThatCannotApplyIsRefused(t *testing.T) {
 	for _, strict := range []bool{false, true} {
 		t.Run(fmt.Sprint("strict ", strict), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Strict: strict, Topics: map[string]int{"plain": 2}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Strict: strict, Topics: map[string]int{"plain": 2}})
 				createPriorityTopic(t, c, 2)
 				ctx := t.Context()
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				for _, m := range []*pocketmq.Message{
 					withPriority(-1, pocketmq.Message{}),
 					withPriority(1, pocketmq.Message{ShardingKey: "k"}),
@@ -109,15 +110,15 @@ func TestAPriorityThatCannotApplyIsRefused(t *testing.T) {
 					assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage, "%+v", m)
 				}
 				urgent := withPriority(1, pocketmq.Message{})
-				_, err := p.SendTo(ctx, queue("T", "broker-a", 0), urgent)
+				_, err := p.SendTo(ctx, rig.Queue("T", "broker-a", 0), urgent)
 				assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
-				_, err = p.SendBatch(ctx, []*pocketmq.Message{urgent, text("T", "bulk")})
+				_, err = p.SendBatch(ctx, []*pocketmq.Message{urgent, rig.Text("T", "bulk")})
 				assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 
 				res, err := p.Send(ctx, urgent)
 				require.NoError(t, err)
 				assert.Equal(t, 1, res.Queue.QueueID)
-				res, err = p.SendTo(ctx, res.Queue, text("T", "by queue"))
+				res, err = p.SendTo(ctx, res.Queue, rig.Text("T", "by queue"))
 				require.NoError(t, err)
 				assert.Equal(t, 1, res.Queue.QueueID)
 			})

@@ -21,6 +21,7 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // asyncOutcome is filled by the callback of an asynchronous send.
@@ -45,7 +46,7 @@ func (o *asyncOutcome) wait() *asyncOutcome { <-o.done; return o }
 
 // busyLane returns a producer whose one queue of T has a request in flight for a second.
 func busyLane(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ProducerConfig, key string) (*pocketmq.Producer, *pocketmq.FaultHandle) {
-	p := producer(t, c, cfg)
+	p := rig.Producer(t, c, cfg)
 	_, err := p.Queues(t.Context(), "T")
 	require.NoError(t, err)
 	slow := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 900 * time.Millisecond})
@@ -55,8 +56,8 @@ func busyLane(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ProducerConfig, ke
 }
 
 func TestWaitingAsyncSendsShareABatchAndKeepTheirOwnResults(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
 		p, requests := busyLane(t, c, pocketmq.ProducerConfig{}, "")
 		var sends []*asyncOutcome
 		m := &pocketmq.Message{Topic: "T", Body: make([]byte, 1)}
@@ -78,12 +79,12 @@ func TestWaitingAsyncSendsShareABatchAndKeepTheirOwnResults(t *testing.T) {
 }
 
 func TestAsyncSendsSpreadOverTheQueuesWithoutDelay(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}})
-		p, begin := producer(t, c, pocketmq.ProducerConfig{}), time.Now()
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}})
+		p, begin := rig.Producer(t, c, pocketmq.ProducerConfig{}), time.Now()
 		var sends []*asyncOutcome
 		for i := range 400 {
-			sends = append(sends, startSend(t, t.Context(), p, text("T", "%d", i)))
+			sends = append(sends, startSend(t, t.Context(), p, rig.Text("T", "%d", i)))
 		}
 		perQueue := make(map[pocketmq.MessageQueue]int)
 		for _, s := range sends {
@@ -100,10 +101,10 @@ func TestAsyncSendsSpreadOverTheQueuesWithoutDelay(t *testing.T) {
 }
 
 func TestARefusedMessageDoesNotFailItsBatch(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		gs := groups("broker-a")
 		gs[0].Config.MaxMessageSize = 1000
-		c := run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: over})
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: over})
 		p, slow := busyLane(t, c, pocketmq.ProducerConfig{}, "key")
 		slow.Remove()
 		var sends []*asyncOutcome
@@ -132,10 +133,10 @@ func TestAsyncSendsOfAShardingKeyAreStoredInCallOrder(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				rnd := rand.New(rand.NewPCG(seed, 0))
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Timings: mqtest.Fast()})
-				p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 3 * time.Second})
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Timings: mqtest.Fast()})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 3 * time.Second})
 				sends := make(map[string][]*asyncOutcome)
 				for i := range 600 {
 					switch key := fmt.Sprint("k", rnd.IntN(7)); {
@@ -181,14 +182,14 @@ func TestAsyncSendsOfAShardingKeyAreStoredInCallOrder(t *testing.T) {
 }
 
 func TestAnAsyncSendEndsWithItsOwnContext(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p, _ := busyLane(t, c, pocketmq.ProducerConfig{}, "")
 		begin := time.Now()
 		send := func(body string, limit time.Duration) *asyncOutcome {
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			t.Cleanup(cancel)
-			return startSend(t, ctx, p, text("T", "%s", body))
+			return startSend(t, ctx, p, rig.Text("T", "%s", body))
 		}
 		waiting, inFlight, patient := send("waiting", 100*time.Millisecond), send("in flight", time.Second), send("patient", time.Hour)
 		for s, after := range map[*asyncOutcome]time.Duration{waiting: 100 * time.Millisecond, inFlight: time.Second} {
@@ -204,8 +205,8 @@ func TestAnAsyncSendEndsWithItsOwnContext(t *testing.T) {
 }
 
 func TestAsyncSendsWaitAsLongAsTheirQueueMakesProgress(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p, slow := busyLane(t, c, pocketmq.ProducerConfig{}, "key")
 		send := func() (sends []*asyncOutcome) {
 			for range 10 {
@@ -228,8 +229,8 @@ func TestAsyncSendsWaitAsLongAsTheirQueueMakesProgress(t *testing.T) {
 }
 
 func TestCancelledAsyncSendsDoNotSplitTheBatchOfTheOthers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p, requests := busyLane(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries}, "key")
 		doomed, cancel := context.WithCancel(t.Context())
 		var sends []*asyncOutcome
@@ -256,8 +257,8 @@ func TestCancelledAsyncSendsDoNotSplitTheBatchOfTheOthers(t *testing.T) {
 
 func TestBlockedCallbacksDoNotKeepTheirBodies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 4, CompressOver: -1, Retries: pocketmq.NoRetries})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 4, CompressOver: -1, Retries: pocketmq.NoRetries})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: errors.New("no")}) // so the broker keeps none
 		release, before := make(chan struct{}), liveHeap()
 		defer close(release)
@@ -271,13 +272,13 @@ func TestBlockedCallbacksDoNotKeepTheirBodies(t *testing.T) {
 }
 
 func TestABlockedCallbackDelaysNoOtherSendOrCallback(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 20})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 20})
 		var all sync.WaitGroup
 		all.Add(200)
 		for range 200 {
-			require.NoError(t, p.SendAsync(t.Context(), text("T", "x"), func(_ *pocketmq.SendResult, err error) {
+			require.NoError(t, p.SendAsync(t.Context(), rig.Text("T", "x"), func(_ *pocketmq.SendResult, err error) {
 				assert.NoError(t, err)
 				all.Done()
 				all.Wait()
@@ -289,12 +290,12 @@ func TestABlockedCallbackDelaysNoOtherSendOrCallback(t *testing.T) {
 }
 
 func TestMaxInFlightBytesLimitsAsyncSends(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlightBytes: 3000})
-		require.NoError(t, startSend(t, t.Context(), p, text("T", "%s", strings.Repeat("x", 4000))).wait().err, "a larger one goes alone")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{MaxInFlightBytes: 3000})
+		require.NoError(t, startSend(t, t.Context(), p, rig.Text("T", "%s", strings.Repeat("x", 4000))).wait().err, "a larger one goes alone")
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Drop: true})
-		m := text("T", "%s", strings.Repeat("x", 1000))
+		m := rig.Text("T", "%s", strings.Repeat("x", 1000))
 		sends := []*asyncOutcome{startSend(t, t.Context(), p, m), startSend(t, t.Context(), p, m), startSend(t, t.Context(), p, m)}
 		blocked := make(chan error, 1)
 		go func() {
@@ -311,10 +312,10 @@ func TestMaxInFlightBytesLimitsAsyncSends(t *testing.T) {
 }
 
 func TestABatchWithNoWaitDoesNotWaitForSlaves(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		group := pocketmq.BrokerGroup{Name: "a", Slaves: 1, Config: pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}}
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{group}, Topics: map[string]int{"T": 1}})
-		p, begin := producer(t, c, pocketmq.ProducerConfig{}), time.Now()
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{group}, Topics: map[string]int{"T": 1}})
+		p, begin := rig.Producer(t, c, pocketmq.ProducerConfig{}), time.Now()
 		require.NoError(t, c.Pause("a", 1))
 		m := &pocketmq.Message{Topic: "T", Body: []byte("x"), NoWait: true}
 		_, err := p.SendBatch(t.Context(), []*pocketmq.Message{m, m})
@@ -324,12 +325,12 @@ func TestABatchWithNoWaitDoesNotWaitForSlaves(t *testing.T) {
 }
 
 func TestConcurrentSendsOverTheWireShareRequests(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		gs := groups("broker-a")
 		gs[0].Config.MaxMessageSize = 3500
-		c := run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
-		require.NoError(t, second(p.Send(t.Context(), text("T", "route"))))
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		require.NoError(t, rig.ErrorOf(p.Send(t.Context(), rig.Text("T", "route"))))
 		c.Links().Delay(p.ClientID(), "broker-a", 500*time.Millisecond)
 		send := func(odd func(ctx context.Context)) time.Duration {
 			begin := time.Now()
@@ -338,7 +339,7 @@ func TestConcurrentSendsOverTheWireShareRequests(t *testing.T) {
 				all.Go(func() {
 					if i == 15 {
 						odd(t.Context())
-					} else if res, err := p.Send(t.Context(), text("T", "%d", i)); assert.NoError(t, err) {
+					} else if res, err := p.Send(t.Context(), rig.Text("T", "%d", i)); assert.NoError(t, err) {
 						got, err := c.Admin().MessageByID(t.Context(), res.OffsetMsgID)
 						require.NoError(t, err)
 						assert.Equal(t, []any{fmt.Sprint(i), res.MsgID, res.QueueOffset}, []any{string(got.Body), got.MsgID, got.QueueOffset})
@@ -352,7 +353,7 @@ func TestConcurrentSendsOverTheWireShareRequests(t *testing.T) {
 		assert.Equal(t, time.Second+time.Millisecond, send(func(ctx context.Context) {
 			ctx, cancel := context.WithCancel(ctx)
 			time.AfterFunc(10*time.Millisecond, cancel)
-			_, err := p.Send(ctx, text("T", "impatient"))
+			_, err := p.Send(ctx, rig.Text("T", "impatient"))
 			assert.ErrorIs(t, err, context.Canceled)
 			assert.ErrorIs(t, err, pocketmq.ErrUnknownOutcome)
 		}))
@@ -365,10 +366,10 @@ func TestConcurrentSendsOverTheWireShareRequests(t *testing.T) {
 }
 
 func TestASendWithAnEarlierDeadlineGetsTheBrokersResponse(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		gs := []pocketmq.BrokerGroup{{Name: "a", Slaves: 1, Config: pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}}}
-		c := run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendCounted(t, p, 1)
 		require.NoError(t, c.Pause("a", 1))
 		var all sync.WaitGroup
@@ -376,7 +377,7 @@ func TestASendWithAnEarlierDeadlineGetsTheBrokersResponse(t *testing.T) {
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), []time.Duration{900 * time.Millisecond, time.Minute}[i%2])
 				defer cancel()
-				res, err := p.Send(ctx, text("T", "%d", i))
+				res, err := p.Send(ctx, rig.Text("T", "%d", i))
 				assert.ErrorIs(t, err, pocketmq.ErrFlushSlaveTimeout)
 				assert.NotNil(t, res)
 			})

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // sendConcurrently sends n bodies of 1,000 bytes to T at once, and counts the failures.
@@ -40,7 +41,7 @@ func TestAutomaticBatchesShrinkToTheLimitOfRocketMQ5(t *testing.T) {
 	t.Parallel()
 	for name, async := range map[string]bool{"SendAsync": true, "Send": false} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				var refusals atomic.Int64
 				n := imitate(t, rocketMQ5, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(req *remoting.Frame) *remoting.Frame {
 					time.Sleep(time.Millisecond)
@@ -53,7 +54,7 @@ func TestAutomaticBatchesShrinkToTheLimitOfRocketMQ5(t *testing.T) {
 				p := n.producer(t)
 				assert.Zero(t, sendConcurrently(t, p, async, 200))
 				assert.Positive(t, refusals.Load())
-				assert.Len(t, contentAt(t, n.cluster, 0), 200)
+				assert.Len(t, rig.ContentAt(t, n.cluster, 0), 200)
 				for range 5 { // each refusal at least halves the limit
 					sendConcurrently(t, p, async, 50)
 				}
@@ -77,9 +78,9 @@ func TestAsyncSendsAvoidAnUnresponsiveBroker(t *testing.T) {
 		pause  time.Duration
 	}{"batched": {false, time.Millisecond}, "single": {true, time.Millisecond}, "burst": {false, 0}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
-				p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 100})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 100})
 				require.Zero(t, sendConcurrently(t, p, true, 8))
 				require.NoError(t, c.Pause("broker-a", 0))
 				var wg sync.WaitGroup
@@ -98,16 +99,16 @@ func TestAsyncSendsAvoidAnUnresponsiveBroker(t *testing.T) {
 
 				require.NoError(t, c.Resume("broker-a", 0))
 				time.Sleep(time.Second)
-				before := len(queueContent(t, c, queue("T", "broker-a", 0)))
+				before := len(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)))
 				require.Zero(t, sendConcurrently(t, p, true, 16))
-				assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), before+2)
+				assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), before+2)
 			})
 		})
 	}
 }
 
 func TestDisableBatchingGivesEachMessageItsOwnRequest(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var sends atomic.Int64
 		n := imitate(t, rocketMQ5, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(req *remoting.Frame) *remoting.Frame {
 			time.Sleep(time.Millisecond)
@@ -126,10 +127,10 @@ func TestDisableBatchingGivesEachMessageItsOwnRequest(t *testing.T) {
 }
 
 func TestAsynchronousSendsFindTheOnlyResponsiveBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c"), Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		require.NoError(t, second(p.Send(t.Context(), text("T", "route"))))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c"), Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		require.NoError(t, rig.ErrorOf(p.Send(t.Context(), rig.Text("T", "route"))))
 		require.NoError(t, c.Pause("b", 0))
 		require.NoError(t, c.Pause("c", 0))
 		assert.Zero(t, sendConcurrently(t, p, true, 200))
@@ -137,16 +138,16 @@ func TestAsynchronousSendsFindTheOnlyResponsiveBroker(t *testing.T) {
 }
 
 func TestAsyncSendsLoadUnequalBrokerGroupsByTheirQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		const n = 36_000
-		c, queues := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")}), map[string]int{"broker-a": 16, "broker-b": 2}
+		c, queues := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")}), map[string]int{"broker-a": 16, "broker-b": 2}
 		for name, count := range queues {
 			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: count, Brokers: []string{name}}))
 			c.Links().Delay("*", name, time.Millisecond)
 		}
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for range n {
-			require.NoError(t, p.SendAsync(t.Context(), text("T", "x"), func(_ *pocketmq.SendResult, err error) { assert.NoError(t, err) }))
+			require.NoError(t, p.SendAsync(t.Context(), rig.Text("T", "x"), func(_ *pocketmq.SendResult, err error) { assert.NoError(t, err) }))
 		}
 		require.NoError(t, p.Shutdown(t.Context()))
 		stats, err := c.Admin().TopicStats(t.Context(), "T")

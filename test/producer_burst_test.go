@@ -22,14 +22,15 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // burstProducer has a round trip of 2 ms to 8 queues of T, and knows their route.
 func burstProducer(t *testing.T, cfg pocketmq.ProducerConfig, brokers ...string) (*pocketmq.Cluster, *pocketmq.Producer) {
-	c := run(t, pocketmq.ClusterConfig{
+	c := rig.Run(t, pocketmq.ClusterConfig{
 		Topics: map[string]int{"T": 8 / len(brokers)}, Groups: groups(brokers...), Transport: remoting.NewTransport("127.0.0.1", pipenet.New()),
 	})
-	p := producer(t, c, cfg)
+	p := rig.Producer(t, c, cfg)
 	sendBurst(t, p, 1, 8, nil)
 	c.Links().Delay(p.ClientID(), "*", time.Millisecond)
 	return c, p
@@ -54,8 +55,8 @@ func sendBurst(t *testing.T, p *pocketmq.Producer, senders, n int, before func(i
 					before(i)
 				}
 				if senders > 0 {
-					done(p.Send(t.Context(), text("T", "x")))
-				} else if err := p.SendAsync(t.Context(), text("T", "x"), done); err != nil {
+					done(p.Send(t.Context(), rig.Text("T", "x")))
+				} else if err := p.SendAsync(t.Context(), rig.Text("T", "x"), done); err != nil {
 					done(nil, err)
 				}
 			}
@@ -70,7 +71,7 @@ func TestABurstFillsOneQueueAtATimeAndStaysEven(t *testing.T) {
 	for _, senders := range []int{0, 64} {
 		for _, brokers := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c", "d"}} {
 			t.Run(fmt.Sprint(senders, brokers), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				rig.Bubble(t, func(t *testing.T) {
 					// With a full window the brokers even out only over many windows.
 					n, window := testenv.Size(10_000, 200_000), testenv.Size(20_000, 0)
 					_, p := burstProducer(t, pocketmq.ProducerConfig{MaxInFlight: window}, brokers...)
@@ -96,7 +97,7 @@ func TestABurstFillsOneQueueAtATimeAndStaysEven(t *testing.T) {
 }
 
 func TestASlowStreamKeepsItsRunsShort(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for pause, longest := range map[time.Duration]int{20 * time.Millisecond: 1, time.Millisecond: 10} {
 			c, p := burstProducer(t, pocketmq.ProducerConfig{}, "a")
 			c.Links().Delay(p.ClientID(), "*", 200*time.Millisecond) // many sends overlap
@@ -107,7 +108,7 @@ func TestASlowStreamKeepsItsRunsShort(t *testing.T) {
 }
 
 func TestABurstLeavesAnUnresponsiveBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for senders, cfg := range map[int]pocketmq.ProducerConfig{0: {}, 64: {Fault: fault.V5()}} {
 			c, p := burstProducer(t, cfg, "a", "b")
 			began := time.Now()
@@ -127,8 +128,8 @@ func TestAsyncContextHistories(t *testing.T) {
 	t.Parallel()
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(5, 200)), func(t *testing.T, r *testenv.Run) {
 		random := rand.New(rand.NewPCG(r.Seed, 0))
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 5 * time.Millisecond})
 		type scope struct {
 			ctx     context.Context
@@ -143,7 +144,7 @@ func TestAsyncContextHistories(t *testing.T) {
 				scopes[at] = new(scope)
 				scopes[at].ctx, scopes[at].cancel = context.WithCancel(t.Context())
 			}
-			s, m := scopes[at], text("T", "%d", i)
+			s, m := scopes[at], rig.Text("T", "%d", i)
 			m.ShardingKey, m.NoWait = []string{"", "k"}[random.IntN(2)], random.IntN(20) == 0
 			s.pending.Add(1)
 			require.NoError(t, p.SendAsync(s.ctx, m, func(res *pocketmq.SendResult, err error) {

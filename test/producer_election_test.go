@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestASendWithTheDefaultTimeoutOutlastsAnElection(t *testing.T) {
@@ -17,22 +18,22 @@ func TestASendWithTheDefaultTimeoutOutlastsAnElection(t *testing.T) {
 		timeout time.Duration
 		want    error
 	}{
-		"failover":    {groups: trio()},
-		"own timeout": {trio(), 3 * time.Second, pocketmq.ErrTimeout},
-		"no election": {pair(1, pocketmq.BrokerConfig{}), 0, pocketmq.ErrTimeout},
+		"failover":    {groups: rig.Trio()},
+		"own timeout": {rig.Trio(), 3 * time.Second, pocketmq.ErrTimeout},
+		"no election": {rig.Pair(1, pocketmq.BrokerConfig{}), 0, pocketmq.ErrTimeout},
 	} {
 		for _, key := range []string{"", "key"} {
 			t.Run(name+"/"+key, func(t *testing.T) {
-				inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-					c := run(t, pocketmq.ClusterConfig{Transport: over, ACL: shopACL(), Topics: map[string]int{"orders": 1}, Groups: tc.groups})
-					p, m := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("writer"), SendTimeout: tc.timeout}), text("orders", "x")
+				rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+					c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, ACL: shopACL(), Topics: map[string]int{"orders": 1}, Groups: tc.groups})
+					p, m := rig.Producer(t, c, pocketmq.ProducerConfig{Credentials: rig.KeyOf("writer"), SendTimeout: tc.timeout}), rig.Text("orders", "x")
 					m.ShardingKey = key
 					_, err := p.Send(t.Context(), m)
 					require.NoError(t, err)
-					require.NoError(t, c.Kill("broker-a", masterOf(c)))
+					require.NoError(t, c.Kill("broker-a", rig.MasterOf(c)))
 					began, async := time.Now(), make(chan error, 2)
 					for range cap(async) {
-						require.NoError(t, p.SendAsync(t.Context(), text("orders", "y"), func(_ *pocketmq.SendResult, err error) { async <- err }))
+						require.NoError(t, p.SendAsync(t.Context(), rig.Text("orders", "y"), func(_ *pocketmq.SendResult, err error) { async <- err }))
 					}
 					_, err = p.Send(t.Context(), m)
 					assert.ErrorIs(t, err, tc.want)

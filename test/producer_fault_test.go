@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/fault"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var busy = &pocketmq.Error{Code: protocol.SystemBusy, Remark: "busy"}
@@ -26,7 +27,7 @@ func sendUntil(t *testing.T, p *pocketmq.Producer, cond func() bool) {
 		if cond() {
 			return
 		}
-		_, err := p.Send(t.Context(), text("T", "x"))
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 	}
 	t.Fatal("a hundred sends did not do")
@@ -37,7 +38,7 @@ func brokersOf(t *testing.T, p *pocketmq.Producer, n int) map[string]int {
 	t.Helper()
 	out := make(map[string]int)
 	for range n {
-		res, err := p.Send(t.Context(), text("T", "x"))
+		res, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		out[res.Queue.BrokerName]++
 	}
@@ -70,16 +71,16 @@ func TestSlowAndFailingBrokersAreAvoidedForTheConfiguredTime(t *testing.T) {
 		"Breaker": {fault.Breaker(), time.Minute, time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var events eventLog
-				c := run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2}, OnEvent: events.add})
+			rig.Bubble(t, func(t *testing.T) {
+				var events rig.EventLog
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2}, OnEvent: events.Add})
 				for broker, avoided := range map[string]time.Duration{"broker-a": tc.slow, "broker-b": tc.failed} {
 					f := pocketmq.Fault{Node: broker + "/0", Code: protocol.CodeSendMessage, Err: busy}
 					if broker == "broker-a" {
 						f.Err, f.Delay = nil, 600*time.Millisecond
 					}
 					h := c.Inject(f)
-					p := producer(t, c, pocketmq.ProducerConfig{Fault: tc.cfg})
+					p := rig.Producer(t, c, pocketmq.ProducerConfig{Fault: tc.cfg})
 					sendUntil(t, p, func() bool { return h.Hits() == 1 })
 					seen := time.Now()
 					if avoided == 0 {
@@ -92,7 +93,7 @@ func TestSlowAndFailingBrokersAreAvoidedForTheConfiguredTime(t *testing.T) {
 					assert.Equal(t, avoided, row.AvailableFrom.Sub(seen), broker)
 					assert.Equal(t, broker == "broker-a", row.Reachable, broker)
 					synctest.Wait()
-					all := eventsOf[pocketmq.BrokerAvoided](&events)
+					all := rig.EventsOf[pocketmq.BrokerAvoided](&events)
 					last := all[len(all)-1]
 					assert.Equal(t, broker, last.Broker)
 					assert.Equal(t, p.ClientID(), last.Node)
@@ -103,13 +104,13 @@ func TestSlowAndFailingBrokersAreAvoidedForTheConfiguredTime(t *testing.T) {
 						assert.Equal(t, 600*time.Millisecond, row.Latency)
 					}
 
-					sleepUntil(row.AvailableFrom.Add(-1))
+					rig.SleepUntil(row.AvailableFrom.Add(-1))
 					assert.Len(t, brokersOf(t, p, 60), 2)
 					assert.Equal(t, 1, h.Hits(), "%s is avoided to the last instant", broker)
-					sleepUntil(row.AvailableFrom)
+					rig.SleepUntil(row.AvailableFrom)
 					sendUntil(t, p, func() bool { return h.Hits() == 2 })
 					synctest.Wait()
-					assert.Len(t, eventsOf[pocketmq.BrokerAvoided](&events), len(all)+1, "again")
+					assert.Len(t, rig.EventsOf[pocketmq.BrokerAvoided](&events), len(all)+1, "again")
 					h.Remove()
 				}
 			})
@@ -118,12 +119,12 @@ func TestSlowAndFailingBrokersAreAvoidedForTheConfiguredTime(t *testing.T) {
 }
 
 func TestBeyondTheLimitOfTheBreakerTheBrokerAvoidedLongestIsUsed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{Fault: fault.Breaker()})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Fault: fault.Breaker()})
 		for _, broker := range []string{"broker-a", "broker-b"} {
 			h := c.Inject(pocketmq.Fault{Node: broker + "/0", Code: protocol.CodeSendMessage, Times: 1, Err: busy})
-			_, err := p.SendTo(t.Context(), queue("T", broker, 0), text("T", "x"))
+			_, err := p.SendTo(t.Context(), rig.Queue("T", broker, 0), rig.Text("T", "x"))
 			require.NoError(t, err)
 			assert.Equal(t, 1, h.Hits())
 			time.Sleep(time.Second)
@@ -140,13 +141,13 @@ func TestARetryGoesToAnotherBroker(t *testing.T) {
 	looksFine := fault.Config{Enabled: true, LatencyMax: []time.Duration{time.Hour}, NotAvailable: []time.Duration{time.Second}}
 	for name, cfg := range map[string]fault.Config{"off": {}, "V5": fault.V5(), "never isolated": looksFine} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
-				p := producer(t, c, pocketmq.ProducerConfig{Fault: cfg})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Fault: cfg})
 				h := c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, Err: busy})
 				for i := range 100 {
 					before := p.Status().Retried
-					res, err := p.Send(t.Context(), text("T", "%d", i))
+					res, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 					require.NoError(t, err)
 					assert.Equal(t, "broker-b", res.Queue.BrokerName)
 					assert.LessOrEqual(t, p.Status().Retried-before, int64(1), "attempts of message %d beyond the first", i)
@@ -166,15 +167,15 @@ func TestTheRouteStaysWhatItIsAndSendsSpreadAfterRecovery(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]fault.Config{"V5": fault.V5(), "Breaker": fault.Breaker()} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
-				p := producer(t, c, pocketmq.ProducerConfig{Fault: cfg})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Fault: cfg})
 				before, err := p.Queues(t.Context(), "T")
 				require.NoError(t, err)
 				require.Equal(t, queuesOf(2, "broker-a", "broker-b"), before)
 				for _, broker := range []string{"broker-a", "broker-b"} {
 					c.Inject(pocketmq.Fault{Node: broker + "/0", Code: protocol.CodeSendMessage, Times: 1, Err: busy})
-					_, err := p.SendTo(t.Context(), queue("T", broker, 0), text("T", "x"))
+					_, err := p.SendTo(t.Context(), rig.Queue("T", broker, 0), rig.Text("T", "x"))
 					require.NoError(t, err)
 				}
 				spread := func(total int) map[pocketmq.MessageQueue]int {
@@ -184,7 +185,7 @@ func TestTheRouteStaysWhatItIsAndSendsSpreadAfterRecovery(t *testing.T) {
 					for range 8 {
 						wg.Go(func() {
 							for range total / 8 {
-								res, err := p.Send(context.Background(), text("T", "x"))
+								res, err := p.Send(context.Background(), rig.Text("T", "x"))
 								if !assert.NoError(t, err) {
 									return
 								}
@@ -223,13 +224,13 @@ func TestAnUnresponsiveBrokerCostsOneAttemptOnceItIsAvoided(t *testing.T) {
 		"AttemptTimeout":        {200 * time.Millisecond, 200 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2}})
-				p := producer(t, c, pocketmq.ProducerConfig{Fault: fault.V5(), AttemptTimeout: tc.attempt})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Fault: fault.V5(), AttemptTimeout: tc.attempt})
 				c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, Drop: true})
 				begin := time.Now()
 				for range 30 {
-					res, err := p.Send(t.Context(), text("T", "x"))
+					res, err := p.Send(t.Context(), rig.Text("T", "x"))
 					require.NoError(t, err)
 					assert.NotEqual(t, "broker-a", res.Queue.BrokerName)
 				}
@@ -248,11 +249,13 @@ func TestAnUnresponsiveBrokerCostsOneAttemptOnceItIsAvoided(t *testing.T) {
 func TestHowAttemptsAreReported(t *testing.T) {
 	t.Parallel()
 	type sender func(*testing.T, *pocketmq.Producer)
-	sync := func(t *testing.T, p *pocketmq.Producer) { _, _ = p.Send(t.Context(), text("T", "x")) }
+	sync := func(t *testing.T, p *pocketmq.Producer) { _, _ = p.Send(t.Context(), rig.Text("T", "x")) }
 	async := func(t *testing.T, p *pocketmq.Producer) {
-		require.NoError(t, p.SendAsync(t.Context(), text("T", "x"), func(*pocketmq.SendResult, error) {}))
+		require.NoError(t, p.SendAsync(t.Context(), rig.Text("T", "x"), func(*pocketmq.SendResult, error) {}))
 	}
-	oneway := func(t *testing.T, p *pocketmq.Producer) { assert.Error(t, p.SendOneway(t.Context(), text("T", "x"))) }
+	oneway := func(t *testing.T, p *pocketmq.Producer) {
+		assert.Error(t, p.SendOneway(t.Context(), rig.Text("T", "x")))
+	}
 	within := func(d time.Duration, cancelled bool) sender {
 		return func(t *testing.T, p *pocketmq.Producer) {
 			ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -261,7 +264,7 @@ func TestHowAttemptsAreReported(t *testing.T) {
 				ctx, cancel = context.WithCancel(t.Context())
 				time.AfterFunc(d, cancel)
 			}
-			_, err := p.Send(ctx, text("T", "x"))
+			_, err := p.Send(ctx, rig.Text("T", "x"))
 			assert.Error(t, err)
 		}
 	}
@@ -292,15 +295,15 @@ func TestHowAttemptsAreReported(t *testing.T) {
 		"a oneway send that cannot leave": {fault.V5(), pocketmq.Fault{}, true, oneway, 0, 10 * time.Second, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-				p := producer(t, c, pocketmq.ProducerConfig{
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{
 					Fault: tc.cfg, Retries: pocketmq.NoRetries, SendTimeout: 2500 * time.Millisecond, // between two rounds of the detector
 				})
 				_, err := p.Queues(t.Context(), "T")
 				require.NoError(t, err)
 				if tc.cut {
-					links(t, c).Cut(p.ClientID(), "broker-a/0")
+					rig.Links(t, c).Cut(p.ClientID(), "broker-a/0")
 				}
 				tc.fault.Code = protocol.CodeSendMessage
 				c.Inject(tc.fault)
@@ -318,17 +321,17 @@ func TestHowAttemptsAreReported(t *testing.T) {
 }
 
 func TestOnewaySendIsNotReportedOnceSent(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{Fault: fault.V5()})
-		require.NoError(t, p.SendOneway(t.Context(), text("T", "x")))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Fault: fault.V5()})
+		require.NoError(t, p.SendOneway(t.Context(), rig.Text("T", "x")))
 		assert.Empty(t, p.FaultTable(), "there was no response")
 	})
 }
 
 func TestSetFaultAtRunTime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
 		p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport()})
 		require.NoError(t, err)
 		assert.Empty(t, p.FaultTable())
@@ -367,9 +370,9 @@ func TestSetFaultAtRunTime(t *testing.T) {
 }
 
 func TestSetFaultWhileMessagesAreSent(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, Err: busy})
 		breaker := fault.Breaker()
 		breaker.Detect = true
@@ -377,7 +380,7 @@ func TestSetFaultWhileMessagesAreSent(t *testing.T) {
 		for range 4 {
 			wg.Go(func() {
 				for range 100 {
-					_, err := p.Send(context.Background(), text("T", "x"))
+					_, err := p.Send(context.Background(), rig.Text("T", "x"))
 					assert.NoError(t, err)
 					p.FaultTable()
 				}
@@ -393,15 +396,15 @@ func TestSetFaultWhileMessagesAreSent(t *testing.T) {
 }
 
 func TestFailedSendNamesTheAvoidedBrokers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{Fault: fault.V5(), Retries: 1})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Fault: fault.V5(), Retries: 1})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: busy})
-		_, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
+		_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 		require.Error(t, err)
 		assert.NotContains(t, err.Error(), "avoided", "a chosen queue is used, whatever the table says")
 		until := time.Now().Add(10 * time.Second).Format(time.TimeOnly)
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.ErrorIs(t, err, pocketmq.ErrBrokerBusy)
 		first, second := "broker-b", "broker-c"
 		if strings.HasPrefix(err.Error(), "send failed after 2 attempts in 0s: broker-c") {

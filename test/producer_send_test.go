@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var abc = []string{"broker-a", "broker-b", "broker-c"}
@@ -30,18 +31,18 @@ func TestOneUnresponsiveBrokerDoesNotSpendTheBudget(t *testing.T) {
 		"drops the response": func(n *pocketmq.MemoryNetwork, client string) { n.CutOneWay("broker-a/0", client) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2, "warm": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(abc...), Topics: map[string]int{"T": 2, "warm": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				for range 3 { // sessions with all three
-					_, err := p.Send(t.Context(), text("warm", "x"))
+					_, err := p.Send(t.Context(), rig.Text("warm", "x"))
 					require.NoError(t, err)
 				}
-				silence(links(t, c), p.ClientID())
+				silence(rig.Links(t, c), p.ClientID())
 				const n = 30
 				retried := 0
 				for i := range n {
-					m := text("T", "%d", i)
+					m := rig.Text("T", "%d", i)
 					m.Keys = []string{fmt.Sprint("k", i)}
 					begin := time.Now()
 					res, err := p.Send(t.Context(), m)
@@ -55,7 +56,7 @@ func TestOneUnresponsiveBrokerDoesNotSpendTheBudget(t *testing.T) {
 				}
 				assert.Positive(t, retried)
 				assert.Equal(t, int64(retried), p.Status().Retried)
-				links(t, c).HealAll()
+				rig.Links(t, c).HealAll()
 
 				good := keysStored(t, c, "T", 2, "broker-b", "broker-c")
 				assert.Len(t, good, n)
@@ -74,10 +75,10 @@ func TestOneUnresponsiveBrokerDoesNotSpendTheBudget(t *testing.T) {
 }
 
 func TestALostConnectionWakesTheSenderAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		n := links(t, c)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		n := rig.Links(t, c)
 		fault := c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, From: p.ClientID(), Times: 1, DropReply: true})
 		go func() {
 			assert.NoError(t, fault.Wait(context.Background(), 1))
@@ -86,7 +87,7 @@ func TestALostConnectionWakesTheSenderAtOnce(t *testing.T) {
 		}()
 		for fault.Hits() == 0 {
 			begin := time.Now()
-			res, err := p.Send(t.Context(), text("T", "x"))
+			res, err := p.Send(t.Context(), rig.Text("T", "x"))
 			require.NoError(t, err)
 			if fault.Hits() == 1 {
 				assert.Equal(t, 50*time.Millisecond, time.Since(begin))
@@ -95,23 +96,23 @@ func TestALostConnectionWakesTheSenderAtOnce(t *testing.T) {
 		}
 		assert.Equal(t, int64(1), p.Status().Retried)
 		assert.Zero(t, p.Status().InFlight)
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 	})
 }
 
 func TestAsyncSendsWithoutABroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		_, err := p.Send(t.Context(), text("T", "the route is known"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), rig.Text("T", "the route is known"))
 		require.NoError(t, err)
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
 
 		var mu sync.Mutex
 		runs := make([]int, 100)
 		for i := range runs {
-			err := p.SendAsync(t.Context(), text("T", "%d", i), func(res *pocketmq.SendResult, err error) {
+			err := p.SendAsync(t.Context(), rig.Text("T", "%d", i), func(res *pocketmq.SendResult, err error) {
 				mu.Lock()
 				defer mu.Unlock()
 				runs[i]++
@@ -131,32 +132,32 @@ func TestAsyncSendsWithoutABroker(t *testing.T) {
 }
 
 func TestBadArgumentsOfSendAsyncAreReturned(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		never := func(*pocketmq.SendResult, error) { t.Error("the callback ran") }
 		assert.ErrorIs(t, p.SendAsync(t.Context(), nil, never), pocketmq.ErrIllegalMessage)
-		assert.ErrorIs(t, p.SendAsync(t.Context(), text("T", "x"), nil), pocketmq.ErrIllegalMessage)
-		assert.ErrorIs(t, p.SendAsync(t.Context(), text("T", ""), never), pocketmq.ErrIllegalMessage)
-		assert.ErrorIs(t, p.SendAsync(t.Context(), text("no good", "x"), never), pocketmq.ErrIllegalName)
+		assert.ErrorIs(t, p.SendAsync(t.Context(), rig.Text("T", "x"), nil), pocketmq.ErrIllegalMessage)
+		assert.ErrorIs(t, p.SendAsync(t.Context(), rig.Text("T", ""), never), pocketmq.ErrIllegalMessage)
+		assert.ErrorIs(t, p.SendAsync(t.Context(), rig.Text("no good", "x"), never), pocketmq.ErrIllegalName)
 		_, err := p.Send(t.Context(), nil)
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 		assert.ErrorIs(t, p.SendOneway(t.Context(), nil), pocketmq.ErrIllegalMessage)
-		_, err = p.SendBatch(t.Context(), []*pocketmq.Message{text("T", "x"), nil})
+		_, err = p.SendBatch(t.Context(), []*pocketmq.Message{rig.Text("T", "x"), nil})
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
-		_, err = p.SendTo(t.Context(), queue("T", "broker-a", 0), nil)
+		_, err = p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), nil)
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
-		_, err = p.SendSelect(t.Context(), text("T", "x"), nil)
+		_, err = p.SendSelect(t.Context(), rig.Text("T", "x"), nil)
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 		synctest.Wait()
 		assert.Zero(t, p.Status().Sent)
-		assert.Empty(t, queueContent(t, c, queue("T", "broker-a", 0)))
+		assert.Empty(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)))
 	})
 }
 
 // What the reference refuses to send, and with which code.
 func TestSendValidationMatchesTheReference(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		file, err := os.ReadFile("../message/testdata/message_codec.json")
 		require.NoError(t, err)
 		var golden struct {
@@ -174,8 +175,8 @@ func TestSendValidationMatchesTheReference(t *testing.T) {
 		require.NoError(t, json.Unmarshal(file, &golden))
 		require.NotEmpty(t, golden.Check)
 		require.NotEmpty(t, golden.Batch)
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for _, row := range golden.Check {
 			m := &pocketmq.Message{Topic: row.Topic}
 			if row.BodyLength != nil {
@@ -201,7 +202,7 @@ func TestSendValidationMatchesTheReference(t *testing.T) {
 		for _, row := range golden.Batch {
 			var ms []*pocketmq.Message
 			for _, topic := range row.Topics {
-				ms = append(ms, text(topic, "x"))
+				ms = append(ms, rig.Text(topic, "x"))
 			}
 			refused := row.Result.Error != ""
 			switch row.Name {
@@ -220,16 +221,16 @@ func TestSendValidationMatchesTheReference(t *testing.T) {
 }
 
 func TestABrokerThatStopsHalfWayThroughAsyncSends(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Dir: t.TempDir()})
-		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 8})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}, Dir: t.TempDir()})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 8})
 		var ok, failed atomic.Int64
 		for i := range 100 {
 			if i == 50 {
-				check(t, c)
+				rig.Check(t, c)
 				require.NoError(t, c.Kill("broker-a", 0))
 			}
-			err := p.SendAsync(t.Context(), text("T", "%d", i), func(res *pocketmq.SendResult, err error) {
+			err := p.SendAsync(t.Context(), rig.Text("T", "%d", i), func(res *pocketmq.SendResult, err error) {
 				_ = fmt.Sprintf("%+v %v", res, err)
 				if err == nil {
 					ok.Add(1)
@@ -251,19 +252,19 @@ func TestABrokerThatStopsHalfWayThroughAsyncSends(t *testing.T) {
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		n := 0
 		for id := range 2 {
-			n += len(queueContent(t, c, queue("T", "broker-a", id)))
+			n += len(rig.QueueContent(t, c, rig.Queue("T", "broker-a", id)))
 		}
 		assert.GreaterOrEqual(t, n, int(ok.Load()), "what was acknowledged is there")
 	})
 }
 
 func TestAShardingKeyMeansTheSameQueueForEveryProducer(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		const keys = 200
 		queues := func(t *testing.T, p *pocketmq.Producer) [keys]pocketmq.MessageQueue {
 			var out [keys]pocketmq.MessageQueue
 			for i := range out {
-				m := text("T", "x")
+				m := rig.Text("T", "x")
 				m.ShardingKey = fmt.Sprint("order-", i)
 				res, err := p.Send(t.Context(), m)
 				require.NoError(t, err)
@@ -273,8 +274,8 @@ func TestAShardingKeyMeansTheSameQueueForEveryProducer(t *testing.T) {
 		}
 		var want [keys]pocketmq.MessageQueue
 		for _, order := range [][]string{{"broker-c", "broker-a", "broker-b"}, {"broker-b", "broker-c", "broker-a"}} {
-			c := run(t, pocketmq.ClusterConfig{Groups: groups(order[0]), Topics: map[string]int{"T": 8}})
-			early := producer(t, c, pocketmq.ProducerConfig{})
+			c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups(order[0]), Topics: map[string]int{"T": 8}})
+			early := rig.Producer(t, c, pocketmq.ProducerConfig{})
 			got, err := early.Queues(t.Context(), "T")
 			require.NoError(t, err)
 			require.Len(t, got, 8)
@@ -293,7 +294,7 @@ func TestAShardingKeyMeansTheSameQueueForEveryProducer(t *testing.T) {
 			}
 			want = first
 			for range 20 {
-				late := producer(t, c, pocketmq.ProducerConfig{})
+				late := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				assert.Equal(t, want, queues(t, late))
 				require.NoError(t, late.Close())
 			}
@@ -307,12 +308,12 @@ func TestAShardingKeyMeansTheSameQueueForEveryProducer(t *testing.T) {
 }
 
 func TestRetriesAvoidTheBrokerThatFailed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		fault := c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, Err: &pocketmq.Error{Code: protocol.SystemBusy, Remark: "busy"}})
 		for i := range 100 {
-			res, err := p.Send(t.Context(), text("T", "%d", i))
+			res, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 			assert.Equal(t, "broker-b", res.Queue.BrokerName)
 		}
@@ -322,10 +323,10 @@ func TestRetriesAvoidTheBrokerThatFailed(t *testing.T) {
 }
 
 func TestSendsRotateOverAllQueues(t *testing.T) {
-	ofMemory(t, "over a wire, a long burst fills one queue at a time")
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.SkipUnlessMemory(t, "over a wire, a long burst fills one queue at a time")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var wg sync.WaitGroup
 		var mu sync.Mutex
 		n := make(map[pocketmq.MessageQueue]int)
@@ -333,7 +334,7 @@ func TestSendsRotateOverAllQueues(t *testing.T) {
 		for range 8 {
 			wg.Go(func() {
 				for range 100 {
-					res, err := p.Send(context.Background(), text("T", "x"))
+					res, err := p.Send(context.Background(), rig.Text("T", "x"))
 					if !assert.NoError(t, err) {
 						return
 					}
@@ -353,11 +354,11 @@ func TestSendsRotateOverAllQueues(t *testing.T) {
 }
 
 func TestWhatIsSentIsWhatIsDelivered(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c"), BatchSize: 32})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c"), BatchSize: 32})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sentAt := time.Now()
 		m := &pocketmq.Message{
 			Topic: "T", Tag: "paid", Keys: []string{"k1", "k2"}, ShardingKey: "s", Flag: 7, NoWait: true,
@@ -365,11 +366,11 @@ func TestWhatIsSentIsWhatIsDelivered(t *testing.T) {
 		}
 		res, err := p.Send(t.Context(), m)
 		require.NoError(t, err)
-		batch, err := p.SendBatch(t.Context(), []*pocketmq.Message{m, text("T", "second"), text("T", "third")})
+		batch, err := p.SendBatch(t.Context(), []*pocketmq.Message{m, rig.Text("T", "second"), rig.Text("T", "third")})
 		require.Error(t, err, "a batch goes to one queue")
 		require.Nil(t, batch)
 		m.ShardingKey, m.NoWait = "", false
-		batch, err = p.SendBatch(t.Context(), []*pocketmq.Message{m, text("T", "second"), text("T", "third")})
+		batch, err = p.SendBatch(t.Context(), []*pocketmq.Message{m, rig.Text("T", "second"), rig.Text("T", "third")})
 		require.NoError(t, err)
 		require.Len(t, batch.MsgIDs, 3)
 		assert.Equal(t, batch.MsgIDs[0], batch.MsgID)
@@ -377,13 +378,13 @@ func TestWhatIsSentIsWhatIsDelivered(t *testing.T) {
 		assert.Equal(t, int64(1), batch.QueueOffset)
 		synctest.Wait()
 
-		got := in.arrivals()
+		got := in.Arrivals()
 		require.Len(t, got, 4)
-		e := got[0].msg
+		e := got[0].Msg
 		want := *m
 		want.ShardingKey = "s"
 		assert.Equal(t, want, e.Message, "NoWait is zero in what is delivered")
-		assert.Equal(t, queue("T", "broker-a", 0), e.Queue)
+		assert.Equal(t, rig.Queue("T", "broker-a", 0), e.Queue)
 		assert.Equal(t, res.Queue, e.Queue)
 		assert.Equal(t, res.MsgID, e.MsgID)
 		assert.Equal(t, res.OffsetMsgID, e.OffsetMsgID)
@@ -399,20 +400,20 @@ func TestWhatIsSentIsWhatIsDelivered(t *testing.T) {
 		assert.Equal(t, res.MsgID, e.Property("UNIQ_KEY"))
 		assert.Equal(t, "red", e.Property("colour"))
 		for i, a := range got[1:] {
-			assert.Equal(t, batch.MsgIDs[i], a.msg.MsgID)
-			assert.Equal(t, batch.QueueOffset+int64(i), a.msg.QueueOffset)
+			assert.Equal(t, batch.MsgIDs[i], a.Msg.MsgID)
+			assert.Equal(t, batch.QueueOffset+int64(i), a.Msg.QueueOffset)
 		}
 		want.ShardingKey = ""
-		assert.Equal(t, want, got[1].msg.Message, "a message of a batch is the message sent alone")
+		assert.Equal(t, want, got[1].Msg.Message, "a message of a batch is the message sent alone")
 	})
 }
 
 func TestTheCallersMessageMayBeReusedAfterASend(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		links(t, c).Delay(p.ClientID(), "broker-a/0", 10*time.Millisecond) // it has not been sent yet
-		m := text("T", "aaaa")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.Links(t, c).Delay(p.ClientID(), "broker-a/0", 10*time.Millisecond) // it has not been sent yet
+		m := rig.Text("T", "aaaa")
 		var wg sync.WaitGroup
 		for _, body := range []string{"aaaa", "bbbb", "cccc"} {
 			copy(m.Body, body)
@@ -427,16 +428,16 @@ func TestTheCallersMessageMayBeReusedAfterASend(t *testing.T) {
 		copy(m.Body, "xxxx")
 		wg.Wait()
 		time.Sleep(time.Second)
-		links(t, c).HealAll()
-		assert.ElementsMatch(t, []string{"aaaa", "bbbb", "cccc", "dddd"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
+		rig.Links(t, c).HealAll()
+		assert.ElementsMatch(t, []string{"aaaa", "bbbb", "cccc", "dddd"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
 	})
 }
 
 func TestSelectors(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-b", "broker-a"), Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		m := text("T", "x")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-b", "broker-a"), Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		m := rig.Text("T", "x")
 		res, err := p.SendSelect(t.Context(), m, func(got *pocketmq.Message, queues []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) {
 			assert.Same(t, m, got)
 			assert.Equal(t, queuesOf(2, "broker-a", "broker-b"), queues)
@@ -445,10 +446,10 @@ func TestSelectors(t *testing.T) {
 			return last, nil
 		})
 		require.NoError(t, err)
-		assert.Equal(t, queue("T", "broker-b", 1), res.Queue)
+		assert.Equal(t, rig.Queue("T", "broker-b", 1), res.Queue)
 
 		_, err = p.SendSelect(t.Context(), m, func(*pocketmq.Message, []pocketmq.MessageQueue) (pocketmq.MessageQueue, error) {
-			return queue("T", "broker-b", 2), nil
+			return rig.Queue("T", "broker-b", 2), nil
 		})
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage, "a foreign queue")
 		mine := errors.New("mine")
@@ -461,41 +462,41 @@ func TestSelectors(t *testing.T) {
 		})
 		assert.ErrorContains(t, err, "selector")
 
-		res, err = p.SendTo(t.Context(), queue("T", "broker-a", 1), m)
+		res, err = p.SendTo(t.Context(), rig.Queue("T", "broker-a", 1), m)
 		require.NoError(t, err)
-		assert.Equal(t, queue("T", "broker-a", 1), res.Queue)
-		_, err = p.SendTo(t.Context(), queue("T", "broker-a", 2), m)
+		assert.Equal(t, rig.Queue("T", "broker-a", 1), res.Queue)
+		_, err = p.SendTo(t.Context(), rig.Queue("T", "broker-a", 2), m)
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
-		_, err = p.SendTo(t.Context(), queue("U", "broker-a", 0), m)
+		_, err = p.SendTo(t.Context(), rig.Queue("U", "broker-a", 0), m)
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 	})
 }
 
 func TestAChosenQueueIsRetriedAtItsOwnBrokerOnly(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		busy := &pocketmq.Error{Code: protocol.SystemBusy, Remark: "busy"}
 		fault := c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, Times: 2, Err: busy})
-		res, err := p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
+		res, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 		require.NoError(t, err, "the third attempt")
 		assert.Equal(t, "broker-a", res.Queue.BrokerName)
 		assert.Equal(t, 2, fault.Hits())
 		fault.Remove()
 		c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, Err: busy})
-		_, err = p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "x"))
+		_, err = p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 		assert.ErrorIs(t, err, pocketmq.ErrBrokerBusy)
-		assert.Empty(t, queueContent(t, c, queue("T", "broker-b", 0)))
+		assert.Empty(t, rig.QueueContent(t, c, rig.Queue("T", "broker-b", 0)))
 	})
 }
 
 func TestAnAutoCreatedTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b", Config: pocketmq.BrokerConfig{DefaultTopicQueues: 3}}},
 		})
-		p := producer(t, c, pocketmq.ProducerConfig{DefaultTopicQueues: 6})
-		_, err := p.Send(t.Context(), text("fresh", "x"))
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{DefaultTopicQueues: 6})
+		_, err := p.Send(t.Context(), rig.Text("fresh", "x"))
 		require.NoError(t, err)
 		route, err := c.Admin().Route(t.Context(), "fresh")
 		require.NoError(t, err)
@@ -512,7 +513,7 @@ func TestAnAutoCreatedTopic(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 8 {
 			wg.Go(func() {
-				_, err := p.Send(context.Background(), text("many", "x"))
+				_, err := p.Send(context.Background(), rig.Text("many", "x"))
 				assert.NoError(t, err)
 			})
 		}
@@ -521,14 +522,14 @@ func TestAnAutoCreatedTopic(t *testing.T) {
 }
 
 func TestSendAsyncBlocksAtMaxInFlight(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 2})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 2})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 500 * time.Millisecond})
 		begin := time.Now()
 		var done atomic.Int64
 		send := func(ctx context.Context) error {
-			return p.SendAsync(ctx, text("T", "x"), func(_ *pocketmq.SendResult, err error) {
+			return p.SendAsync(ctx, rig.Text("T", "x"), func(_ *pocketmq.SendResult, err error) {
 				assert.NoError(t, err)
 				done.Add(1)
 			})
@@ -552,8 +553,8 @@ func TestSendAsyncBlocksAtMaxInFlight(t *testing.T) {
 }
 
 func TestSendTimeoutsAreThoseOfTheConfig(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Drop: true})
 		for name, tc := range map[string]struct {
 			cfg   pocketmq.ProducerConfig
@@ -567,10 +568,10 @@ func TestSendTimeoutsAreThoseOfTheConfig(t *testing.T) {
 			"send timeout":          {pocketmq.ProducerConfig{SendTimeout: 400 * time.Millisecond, Retries: 1}, time.Hour, 400 * time.Millisecond, 2},
 			"the caller's deadline": {pocketmq.ProducerConfig{}, 600 * time.Millisecond, 600 * time.Millisecond, 3},
 		} {
-			p := producer(t, c, tc.cfg)
+			p := rig.Producer(t, c, tc.cfg)
 			ctx, cancel := context.WithTimeout(t.Context(), tc.ctx)
 			begin := time.Now()
-			_, err := p.Send(ctx, text("T", "x"))
+			_, err := p.Send(ctx, rig.Text("T", "x"))
 			cancel()
 			assert.ErrorIs(t, err, pocketmq.ErrUnknownOutcome, name)
 			if name != "attempt timeout" {
@@ -586,22 +587,22 @@ func TestATopicCreatedByASenderThatLeftIsRoutable(t *testing.T) {
 	t.Parallel()
 	for name, wait := range map[string]time.Duration{"during it": 0, "after it": 100 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Transport: over})
-				p := producer(t, c, pocketmq.ProducerConfig{})
-				_, err := p.Send(t.Context(), text("warm", "x"))
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Transport: over})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+				_, err := p.Send(t.Context(), rig.Text("warm", "x"))
 				require.NoError(t, err)
 				c.Inject(pocketmq.Fault{Code: protocol.CodeRegisterBroker, From: "broker-a/0", Delay: 200 * time.Millisecond})
 				left := make(chan error, 1)
 				go func() {
 					ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 					defer cancel()
-					_, err := p.Send(ctx, text("fresh", "impatient"))
+					_, err := p.Send(ctx, rig.Text("fresh", "impatient"))
 					left <- err
 				}()
 				synctest.Wait()
 				time.Sleep(wait)
-				_, err = p.Send(t.Context(), text("fresh", "patient"))
+				_, err = p.Send(t.Context(), rig.Text("fresh", "patient"))
 				require.NoError(t, err)
 				assert.ErrorIs(t, <-left, context.DeadlineExceeded)
 				if wait > 0 {
@@ -622,9 +623,9 @@ func TestSlowNameServersKeepTheBroker(t *testing.T) {
 	t.Parallel()
 	for name, delay := range map[string]time.Duration{"the caller leaves": 100 * time.Millisecond, "every registration times out": time.Second} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				links(t, c).Delay("broker-a/0", "ns-0", delay)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				rig.Links(t, c).Delay("broker-a/0", "ns-0", delay)
 				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 				defer cancel()
 				_ = c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "late"}) // may or may not have heard
@@ -633,7 +634,7 @@ func TestSlowNameServersKeepTheBroker(t *testing.T) {
 					_, err := c.Admin().Route(t.Context(), "T")
 					require.NoError(t, err)
 				}
-				links(t, c).HealAll()
+				rig.Links(t, c).HealAll()
 				time.Sleep(30 * time.Second)
 				_, err := c.Admin().Route(t.Context(), "late")
 				assert.NoError(t, err)
@@ -649,16 +650,16 @@ func TestASlowRouteLookupIsNotPartOfTheFirstAttempt(t *testing.T) {
 		"attempt timeout": {AttemptTimeout: 500 * time.Millisecond, Retries: pocketmq.NoRetries},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				p := producer(t, c, cfg)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, cfg)
 				c.Inject(pocketmq.Fault{Code: protocol.CodeGetRoute, From: p.ClientID(), Delay: 1200 * time.Millisecond})
 				begin := time.Now()
-				_, err := p.Send(t.Context(), text("T", "x"))
+				_, err := p.Send(t.Context(), rig.Text("T", "x"))
 				require.NoError(t, err)
 				assert.Equal(t, 1200*time.Millisecond, time.Since(begin))
 				assert.Zero(t, p.Status().Retried)
-				assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), 1)
+				assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), 1)
 			})
 		})
 	}
@@ -667,13 +668,13 @@ func TestASlowRouteLookupIsNotPartOfTheFirstAttempt(t *testing.T) {
 // Senders that find a route in the cache find the addresses of its brokers too,
 // also at the instant when the first lookup ends.
 func TestFirstSendsOfManyFindTheBroker(t *testing.T) {
-	c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+	c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 	for range 200 {
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var wg sync.WaitGroup
 		for range 8 {
 			wg.Go(func() {
-				_, err := p.Send(context.Background(), text("T", "x"))
+				_, err := p.Send(context.Background(), rig.Text("T", "x"))
 				assert.NoError(t, err)
 			})
 		}

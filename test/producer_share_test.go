@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // sharingOutcome is what a test can observe of concurrent sends.
@@ -42,7 +43,7 @@ func (tc sharingCase) send(t *testing.T, disableBatching bool) (out sharingOutco
 	require.NoError(t, err)
 	require.NoError(t, p.Start(t.Context()))
 	defer func() { assert.NoError(t, p.Close()) }()
-	require.NoError(t, second(p.Send(t.Context(), text("T", "route"))))
+	require.NoError(t, rig.ErrorOf(p.Send(t.Context(), rig.Text("T", "route"))))
 	c.Links().Delay(p.ClientID(), "broker-a", 10*time.Millisecond)
 	c.Inject(pocketmq.Fault{Code: protocol.CodePopMessage, Drop: true}) // it selects no send
 	if tc.before != nil {
@@ -68,10 +69,10 @@ func (tc sharingCase) send(t *testing.T, disableBatching bool) (out sharingOutco
 	} else {
 		inject()
 	}
-	concurrently(func(i int) {
+	rig.SendConcurrently(func(i int) {
 		time.Sleep(time.Duration(i) * tc.stagger)
 		began := time.Now()
-		_, err := p.Send(ctx, text("T", "%d", i))
+		_, err := p.Send(ctx, rig.Text("T", "%d", i))
 		kinds := []string{time.Since(began).String(), fmt.Sprint(err == nil)}
 		for _, kind := range []error{pocketmq.ErrTimeout, pocketmq.ErrUnknownOutcome, pocketmq.ErrIllegalMessage, context.Canceled, context.DeadlineExceeded} {
 			if errors.Is(err, kind) {
@@ -89,7 +90,7 @@ func (tc sharingCase) send(t *testing.T, disableBatching bool) (out sharingOutco
 		fault.Remove()
 	}
 	c.Links().HealAll()
-	out.Stored = len(contentAt(t, c, 0))
+	out.Stored = len(rig.ContentAt(t, c, 0))
 	return out, sendRequests(c)
 }
 
@@ -138,18 +139,18 @@ func TestSharingChangesNoVirtualTimeAndNoFault(t *testing.T) {
 }
 
 func TestSendsShareRequestsInVirtualTimeAndUnderOtherFaults(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var requests int64
 		for range 5 { // the scheduler decides how many senders are ready at once
 			_, n := sharingCase{}.send(t, false)
 			requests += n - 1
 		}
-		assert.Less(t, requests, int64(5*concurrentSenders))
+		assert.Less(t, requests, int64(5*rig.ConcurrentSenders))
 	})
 }
 
 func TestAFaultActsOnOneSharedSendOverTheWire(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p := burstProducer(t, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries}, "a")
 		fault := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Times: 50, Err: assert.AnError})
 		assert.EqualValues(t, 50, sendConcurrently(t, p, false, 200))
@@ -158,10 +159,10 @@ func TestAFaultActsOnOneSharedSendOverTheWire(t *testing.T) {
 }
 
 func TestChaosFailsOneSharedSend(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		mqtest.Chaos(t, c, "1:busy")
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 		require.NoError(t, c.SlowDisk("broker-a", 0, time.Millisecond)) // chaos spares the sends on a slow link
 		failed := sendConcurrently(t, p, false, 200)
 		require.Positive(t, failed)
@@ -170,43 +171,43 @@ func TestChaosFailsOneSharedSend(t *testing.T) {
 }
 
 func TestChaosDuplicatesOneSharedSend(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		mqtest.Chaos(t, c, "7:duplicate")
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Links().Delay(p.ClientID(), "broker-a", time.Millisecond)
 		require.Zero(t, sendConcurrently(t, p, false, 200))
-		assert.Len(t, contentAt(t, c, 0), 200+len(c.Chaos().Faults))
+		assert.Len(t, rig.ContentAt(t, c, 0), 200+len(c.Chaos().Faults))
 	})
 }
 
 // A write waits briefly for as many senders as the last fsync has released.
 func TestAWriteCountsEachSenderOfASharedRequest(t *testing.T) {
-	ofMemory(t, "over a wire, a shared request waits for the previous one")
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(0, pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush})})
-		alone, shared := producer(t, c, pocketmq.ProducerConfig{DisableBatching: true}), producer(t, c, pocketmq.ProducerConfig{})
-		send := func(p *pocketmq.Producer) { assert.NoError(t, second(p.Send(t.Context(), text("T", "x")))) }
+	rig.SkipUnlessMemory(t, "over a wire, a shared request waits for the previous one")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: rig.Pair(0, pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush})})
+		alone, shared := rig.Producer(t, c, pocketmq.ProducerConfig{DisableBatching: true}), rig.Producer(t, c, pocketmq.ProducerConfig{})
+		send := func(p *pocketmq.Producer) { assert.NoError(t, rig.ErrorOf(p.Send(t.Context(), rig.Text("T", "x")))) }
 		send(alone)
 		send(shared)
 		require.NoError(t, c.SlowDisk("broker-a", 0, 10*time.Millisecond))
 		go send(alone) // the next senders gather during its write
 		synctest.Wait()
-		concurrently(func(int) { send(alone) })
+		rig.SendConcurrently(func(int) { send(alone) })
 		for range 5 {
 			synctest.Wait()
 			began := time.Now()
-			concurrently(func(int) { send(shared) })
+			rig.SendConcurrently(func(int) { send(shared) })
 			assert.Equal(t, 20*time.Millisecond, time.Since(began), "a write and an fsync")
 		}
 	})
 }
 
 func TestSharedSendsRotateExactlyInVirtualTime(t *testing.T) {
-	ofMemory(t, "over a wire, a long burst fills one queue at a time")
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.SkipUnlessMemory(t, "over a wire, a long burst fills one queue at a time")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Links().Delay(p.ClientID(), "broker-a", time.Millisecond)
 		counts := make(map[int]int)
 		for _, q := range sendBurst(t, p, 64, 2002, nil) {

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func commitAlways(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
@@ -25,7 +26,7 @@ type wayToSend func(ctx context.Context, p *pocketmq.Producer) (int, error)
 
 var waysToSend = map[string]wayToSend{
 	"plain": func(ctx context.Context, p *pocketmq.Producer) (int, error) {
-		_, err := p.Send(ctx, text("T", "x"))
+		_, err := p.Send(ctx, rig.Text("T", "x"))
 		return 1, err
 	},
 	"sharding key": func(ctx context.Context, p *pocketmq.Producer) (int, error) {
@@ -33,16 +34,16 @@ var waysToSend = map[string]wayToSend{
 		return 1, err
 	},
 	"fixed queue": func(ctx context.Context, p *pocketmq.Producer) (int, error) {
-		_, err := p.SendTo(ctx, queue("T", "broker-a", 0), text("T", "x"))
+		_, err := p.SendTo(ctx, rig.Queue("T", "broker-a", 0), rig.Text("T", "x"))
 		return 1, err
 	},
 	"batch": func(ctx context.Context, p *pocketmq.Producer) (int, error) {
-		_, err := p.SendBatch(ctx, []*pocketmq.Message{text("T", "x"), text("T", "y")})
+		_, err := p.SendBatch(ctx, []*pocketmq.Message{rig.Text("T", "x"), rig.Text("T", "y")})
 		return 2, err
 	},
 	"asynchronous": func(ctx context.Context, p *pocketmq.Producer) (int, error) {
 		done := make(chan error, 1)
-		err := p.SendAsync(ctx, text("T", "x"), func(_ *pocketmq.SendResult, err error) { done <- err })
+		err := p.SendAsync(ctx, rig.Text("T", "x"), func(_ *pocketmq.SendResult, err error) { done <- err })
 		if err != nil {
 			return 0, err
 		}
@@ -52,13 +53,13 @@ var waysToSend = map[string]wayToSend{
 		errs := make([]error, 32)
 		var sends sync.WaitGroup
 		for i := range errs {
-			sends.Go(func() { _, errs[i] = p.Send(ctx, text("T", "%d", i)) })
+			sends.Go(func() { _, errs[i] = p.Send(ctx, rig.Text("T", "%d", i)) })
 		}
 		sends.Wait()
 		return len(errs), errors.Join(errs...)
 	},
 	"transaction": func(ctx context.Context, p *pocketmq.Producer) (int, error) {
-		_, err := p.SendInTransaction(ctx, text("T", "x"), func(ctx context.Context) (pocketmq.TransactionState, error) {
+		_, err := p.SendInTransaction(ctx, rig.Text("T", "x"), func(ctx context.Context) (pocketmq.TransactionState, error) {
 			return commitAlways(ctx, nil)
 		})
 		return 1, err
@@ -66,7 +67,7 @@ var waysToSend = map[string]wayToSend{
 	"short deadline": func(ctx context.Context, p *pocketmq.Producer) (int, error) {
 		ctx, cancel := context.WithTimeout(ctx, 1800*time.Millisecond)
 		defer cancel()
-		_, err := p.Send(ctx, text("T", "x"))
+		_, err := p.Send(ctx, rig.Text("T", "x"))
 		return 1, err
 	},
 }
@@ -84,23 +85,23 @@ func TestASlowBrokerStoresASendOnce(t *testing.T) {
 		"slow disk": func(t *testing.T, c *pocketmq.Cluster) {
 			require.NoError(t, c.SlowDisk("broker-a", 0, 600*time.Millisecond))
 		},
-		"slow link": func(t *testing.T, c *pocketmq.Cluster) { links(t, c).Delay("*", "broker-a", 600*time.Millisecond) },
+		"slow link": func(t *testing.T, c *pocketmq.Cluster) { rig.Links(t, c).Delay("*", "broker-a", 600*time.Millisecond) },
 		"pause":     func(t *testing.T, c *pocketmq.Cluster) { pauseFor(t, c, 1500*time.Millisecond) },
 	}
 	for trouble, begin := range troubles {
 		for way, send := range waysToSend {
 			t.Run(trouble+"/"+way, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
-					p := producer(t, c, pocketmq.ProducerConfig{CheckTransaction: commitAlways})
-					_, err := p.Send(t.Context(), text("T", "first"))
+				rig.Bubble(t, func(t *testing.T) {
+					c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
+					p := rig.Producer(t, c, pocketmq.ProducerConfig{CheckTransaction: commitAlways})
+					_, err := p.Send(t.Context(), rig.Text("T", "first"))
 					require.NoError(t, err)
 					begin(t, c)
 					sent, err := send(t.Context(), p)
 					assert.NoError(t, err)
 					assert.Zero(t, p.Status().Retried)
 					require.NoError(t, c.SlowDisk("broker-a", 0, 0))
-					links(t, c).HealAll()
+					rig.Links(t, c).HealAll()
 					time.Sleep(5 * time.Second)
 					assert.Len(t, mqtest.Messages(t, c, "T"), 1+sent)
 				})
@@ -110,11 +111,11 @@ func TestASlowBrokerStoresASendOnce(t *testing.T) {
 }
 
 func TestASendWaitsForASlowMasterThatHasSlaves(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true}}}, Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true}}}, Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 2500 * time.Millisecond})
-		_, err := p.Send(t.Context(), text("T", "x"))
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		require.NoError(t, err)
 		assert.Zero(t, p.Status().Retried)
 	})
@@ -127,10 +128,10 @@ func TestASendLeavesAnUnresponsiveMasterForItsSuccessor(t *testing.T) {
 			continue
 		}
 		t.Run(way, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true}}}, Topics: map[string]int{"T": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: time.Minute})
-				_, err := p.Send(t.Context(), text("T", "first"))
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true}}}, Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: time.Minute})
+				_, err := p.Send(t.Context(), rig.Text("T", "first"))
 				require.NoError(t, err)
 				require.NoError(t, c.Pause("broker-a", 0))
 				begin := time.Now()
@@ -144,13 +145,13 @@ func TestASendLeavesAnUnresponsiveMasterForItsSuccessor(t *testing.T) {
 }
 
 func TestASendLeavesTheDialOfAFormerMaster(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true}}}, Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true}}}, Topics: map[string]int{"T": 1}})
 		hidden := &blackholeTransport{Transport: c.Transport(), addr: c.Master("broker-a").Addr()}
-		p := producer(t, c, pocketmq.ProducerConfig{Transport: hidden})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Transport: hidden})
 		elect := time.AfterFunc(time.Second, func() { assert.NoError(t, c.Elect(t.Context(), "broker-a", 1)) })
 		defer elect.Stop()
-		_, err := p.Send(t.Context(), text("T", "x"))
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err)
 	})
 }
@@ -170,15 +171,15 @@ func (b *blackholeTransport) DialBroker(ctx context.Context, d protocol.Dial) (p
 }
 
 func TestASendWaitsForASlowBrokerIfTheOtherIsDown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		links(t, c).Cut(p.ClientID(), "broker-b")
-		_, err := p.SendTo(t.Context(), queue("T", "broker-b", 0), text("T", "x"))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.Links(t, c).Cut(p.ClientID(), "broker-b")
+		_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-b", 0), rig.Text("T", "x"))
 		require.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		slow := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 2 * time.Second})
 		for range 4 {
-			_, err := p.Send(t.Context(), text("T", "x"))
+			_, err := p.Send(t.Context(), rig.Text("T", "x"))
 			assert.NoError(t, err)
 		}
 		assert.Equal(t, 4, slow.Hits())
@@ -190,8 +191,8 @@ func TestASendRetriesAnInjectedLossAtItsOnlyBroker(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]pocketmq.Fault{"request": {Drop: true}, "response": {DropReply: true}, "delay": {Delay: time.Minute}} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 				p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: c.NameServerAddrs(), Transport: over})
 				require.NoError(t, err)
 				require.NoError(t, p.Start(t.Context()))
@@ -201,7 +202,7 @@ func TestASendRetriesAnInjectedLossAtItsOnlyBroker(t *testing.T) {
 				fault.Times = 1
 				c.Inject(fault)
 				begin := time.Now()
-				_, err = p.Send(t.Context(), text("T", "x"))
+				_, err = p.Send(t.Context(), rig.Text("T", "x"))
 				assert.NoError(t, err)
 				assert.Equal(t, time.Second, time.Since(begin))
 			})
@@ -213,10 +214,10 @@ func TestAHeartbeatEndsNoCallThatHasMoreTime(t *testing.T) {
 	t.Parallel()
 	for _, way := range []string{"plain", "transaction", "asynchronous"} {
 		t.Run(way, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second, CheckTransaction: commitAlways})
-				_, err := p.Send(t.Context(), text("T", "first"))
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second, CheckTransaction: commitAlways})
+				_, err := p.Send(t.Context(), rig.Text("T", "first"))
 				require.NoError(t, err)
 				time.Sleep(pocketmq.DefaultTimings().ClientHeartbeat - time.Second)
 				pauseFor(t, c, 9*time.Second)
@@ -231,25 +232,25 @@ func TestAHeartbeatEndsNoCallThatHasMoreTime(t *testing.T) {
 }
 
 func TestTheTimeoutOfADialEndsNoSendThatHasMoreTime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 30 * time.Second})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 30 * time.Second})
 		pauseFor(t, c, 20*time.Second)
-		_, err := p.Send(t.Context(), text("T", "x"))
+		_, err := p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err)
 	})
 }
 
 func TestASendLeavesADeadConnectionToALiveBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		over := &silencedTransport{Transport: pocketmq.InMemory()}
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over.Transport})
-		p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 5 * time.Minute, Transport: over})
-		_, err := p.Send(t.Context(), text("T", "first"))
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over.Transport})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: 5 * time.Minute, Transport: over})
+		_, err := p.Send(t.Context(), rig.Text("T", "first"))
 		require.NoError(t, err)
 		over.first.silent.Store(true)
 		begin := time.Now()
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err)
 		assert.LessOrEqual(t, time.Since(begin), 36*time.Second, "the next heartbeat, its timeout, and that of a probe")
 	})

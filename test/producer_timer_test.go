@@ -12,12 +12,13 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestFractionsOfAMillisecondNeverMakeATimerEarly(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
-		p := producer(t, l.Cluster, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{})
 		time.Sleep(time.Second + 900*time.Microsecond)
 		const delay = time.Second + 500*time.Microsecond
 		due := time.Now().Add(delay)
@@ -29,16 +30,16 @@ func TestFractionsOfAMillisecondNeverMakeATimerEarly(t *testing.T) {
 			assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 		}
 		l.settles(2*time.Second, "x", "x")
-		for _, a := range l.delivered.arrivals() {
-			assert.WithinRange(t, a.at, due, due.Add(2*time.Millisecond))
+		for _, a := range l.delivered.Arrivals() {
+			assert.WithinRange(t, a.At, due, due.Add(2*time.Millisecond))
 		}
 	})
 }
 
 func TestAnyProducerCanRecallUntilTheMessageIsDue(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		l := newClientLab(t, pocketmq.ClusterConfig{Transport: over, Groups: groups("broker-a", "broker-b")})
-		p, other := producer(t, l.Cluster, pocketmq.ProducerConfig{}), producer(t, l.Cluster, pocketmq.ProducerConfig{Group: "other"})
+		p, other := rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{}), rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{Group: "other"})
 		send := func(body string, in time.Duration) *pocketmq.SendResult {
 			res, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte(body), DeliverAt: time.Now().Add(in)})
 			require.NoError(t, err)
@@ -63,20 +64,20 @@ func TestAnyProducerCanRecallUntilTheMessageIsDue(t *testing.T) {
 }
 
 func TestAForwardedTimerOrTransactionalMessageIsAPlainOne(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
 		p := l.producer(pocketmq.TransactionUnknown)
 		l.send(p, "transaction", pocketmq.TransactionCommit)
 		_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("timer"), Delay: 5 * time.Second})
 		require.NoError(t, err)
 		l.settles(6*time.Second, "timer", "transaction")
-		for _, a := range l.delivered.arrivals() {
-			_, err := p.Send(t.Context(), &a.msg.Message)
+		for _, a := range l.delivered.Arrivals() {
+			_, err := p.Send(t.Context(), &a.Msg.Message)
 			require.NoError(t, err)
 		}
 		l.settles(time.Second, "timer", "timer", "transaction", "transaction")
-		for _, a := range l.delivered.arrivals()[2:] {
-			assert.Empty(t, a.msg.TransactionID+a.msg.Property(message.PropTimerDelayMs)+a.msg.Property(message.PropTimerOutMs))
+		for _, a := range l.delivered.Arrivals()[2:] {
+			assert.Empty(t, a.Msg.TransactionID+a.Msg.Property(message.PropTimerDelayMs)+a.Msg.Property(message.PropTimerOutMs))
 		}
 	})
 }
@@ -85,9 +86,9 @@ func TestRecallCancelsTheCopiesOfARetriedSend(t *testing.T) {
 	t.Parallel()
 	for _, brokers := range [][]string{{"broker-a"}, {"broker-a", "broker-b"}} {
 		t.Run(fmt.Sprint(brokers), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				l := newClientLab(t, pocketmq.ClusterConfig{Groups: groups(brokers...)})
-				p := producer(t, l.Cluster, pocketmq.ProducerConfig{AttemptTimeout: time.Second})
+				p := rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{AttemptTimeout: time.Second})
 				l.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Times: 1, DropReply: true})
 				res, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), Delay: time.Minute})
 				require.NoError(t, err)
@@ -108,9 +109,9 @@ func TestRecallCancelsTheCopiesOfARetriedSend(t *testing.T) {
 }
 
 func TestATimeBeyondTheRangeOfMillisecondsIsRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
-		p := producer(t, l.Cluster, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{})
 		for _, seconds := range []int64{1 << 62, math.MaxInt64} {
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), DeliverAt: time.Unix(seconds, 0)})
 			assert.ErrorContains(t, err, "MaxDelay")
@@ -119,12 +120,12 @@ func TestATimeBeyondTheRangeOfMillisecondsIsRefused(t *testing.T) {
 }
 
 func TestAMasterThatHandedOverDeliversTimersInItsNextTerm(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		l := newClientLab(t, pocketmq.ClusterConfig{Groups: trio()})
-		_, err := producer(t, l.Cluster, pocketmq.ProducerConfig{}).Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), Delay: time.Minute})
+	rig.Bubble(t, func(t *testing.T) {
+		l := newClientLab(t, pocketmq.ClusterConfig{Groups: rig.Trio()})
+		_, err := rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{}).Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), Delay: time.Minute})
 		require.NoError(t, err)
 		for _, id := range []int64{1, 0} {
-			awaitGroup(t, l.Cluster)
+			rig.AwaitGroup(t, l.Cluster)
 			require.NoError(t, l.Elect(t.Context(), "broker-a", id))
 		}
 		l.settles(2*time.Minute, "x")

@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/cluster/clusterwait"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // requireLagViewsAgree fails if two views of a group's lag differ. The group must be at rest,
@@ -94,7 +95,7 @@ func toolLag(t *testing.T, c *pocketmq.Cluster, group string) (lag int64) {
 		if b != c.Master(b.Name()) {
 			continue
 		}
-		conn := dialMember(t, c, b.Name(), b.ID())
+		conn := rig.DialMember(t, c, b.Name(), b.ID())
 		stats, err := conn.GetConsumeStats(t.Context(), &protocol.GetConsumeStatsRequest{Group: group})
 		require.NoError(t, err)
 		all, err := protocol.Call(t.Context(), protocol.FromBrokerConn(conn), &protocol.GetBrokerConsumeStatsRequest{})
@@ -113,13 +114,13 @@ func toolLag(t *testing.T, c *pocketmq.Cluster, group string) (lag int64) {
 
 // During a rebalance the former owner may pull once more after the new one has.
 func TestAQueueKeepsItsOwnerWhenAFormerOneStopsPulling(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		receiving(t, c, "T")
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		rig.StartReceiving(t, c, "T")
 		time.Sleep(time.Second)
 		former, stop := context.WithTimeout(t.Context(), time.Second)
 		defer stop()
-		_, err := dial(t, c, "broker-a").PullMessage(former, &protocol.PullMessageRequest{Group: "g", Topic: "T", MaxMessages: 1, Suspend: time.Minute, HasExpression: true, Expression: "*"})
+		_, err := rig.Dial(t, c, "broker-a").PullMessage(former, &protocol.PullMessageRequest{Group: "g", Topic: "T", MaxMessages: 1, Suspend: time.Minute, HasExpression: true, Expression: "*"})
 		require.Error(t, err)
 		time.Sleep(time.Millisecond)
 		g, _ := c.Master("broker-a").Group("g")
@@ -129,17 +130,17 @@ func TestAQueueKeepsItsOwnerWhenAFormerOneStopsPulling(t *testing.T) {
 
 // Retention clears LastConsumed, so two views differ if it runs between them.
 func TestViewsOfLagAgreeAtTheInstantOfRetention(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "filler": 1}, Groups: pair(0, pocketmq.BrokerConfig{CommitLogFileSize: smallFile, Retention: 35 * time.Second})})
-		tick, p := time.Now().Add(40*time.Second), producer(t, c, pocketmq.ProducerConfig{})
-		replicated(t, p, 0, 1)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "filler": 1}, Groups: rig.Pair(0, pocketmq.BrokerConfig{CommitLogFileSize: rig.SmallFile, Retention: 35 * time.Second})})
+		tick, p := time.Now().Add(40*time.Second), rig.Producer(t, c, pocketmq.ProducerConfig{})
+		rig.SendNumbers(t, p, 0, 1)
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
-		require.NoError(t, c.Admin().SetOffset(t.Context(), "g", queue("T", "broker-a", 0), 1))
+		require.NoError(t, c.Admin().SetOffset(t.Context(), "g", rig.Queue("T", "broker-a", 0), 1))
 		for range 5 {
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "filler", Body: make([]byte, 3000)})
 			require.NoError(t, err)
 		}
-		sleepUntil(tick.Add(-time.Nanosecond))
+		rig.SleepUntil(tick.Add(-time.Nanosecond))
 		before := mergedGroup(t, c, "g").Queues
 		time.Sleep(time.Nanosecond)
 		requireLagViewsAgree(t, c, "g")

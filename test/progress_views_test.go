@@ -22,6 +22,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // lagScene is a cluster in which the consumer group g reads topics of two queues.
@@ -37,7 +38,7 @@ func (s lagScene) topic(name string, queues int, brokers ...string) {
 
 // send spreads n messages evenly over a topic's queues.
 func (s lagScene) send(topic string, n int) {
-	p := producer(s, s.c, pocketmq.ProducerConfig{})
+	p := rig.Producer(s, s.c, pocketmq.ProducerConfig{})
 	for i := range n {
 		_, err := p.Send(s.Context(), &pocketmq.Message{Topic: topic, Tag: "other", Body: []byte(strconv.Itoa(i))})
 		require.NoError(s, err)
@@ -48,12 +49,12 @@ func (s lagScene) send(topic string, n int) {
 func (s lagScene) start(cfg pocketmq.ConsumerConfig, topics ...string) *pocketmq.Consumer {
 	cfg.Group = "g"
 	if cfg.Handler == nil {
-		cfg.Handler = new(inbox).handler("")
+		cfg.Handler = new(rig.Inbox).Handler("")
 	}
 	if cfg.Subscriptions == nil {
-		cfg.Subscriptions = all(topics...)
+		cfg.Subscriptions = rig.All(topics...)
 	}
-	return consumer(s, s.c, cfg)
+	return rig.Consumer(s, s.c, cfg)
 }
 
 // deploy runs a consumer until it has consumed eight new messages of each topic.
@@ -82,7 +83,7 @@ func (s lagScene) assign() *pocketmq.PullConsumer {
 	s.send("OLD", 6)
 	co, err := s.c.StartPullConsumer(s.Context(), pocketmq.PullConsumerConfig{Group: "g"})
 	require.NoError(s, err)
-	require.NoError(s, co.Assign(s.Context(), queue("OLD", "broker-a", 0)))
+	require.NoError(s, co.Assign(s.Context(), rig.Queue("OLD", "broker-a", 0)))
 	for n := 0; n < 3; {
 		msgs, err := co.Poll(s.Context())
 		require.NoError(s, err)
@@ -175,7 +176,7 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 		}},
 		"unsubscribed from the last topic": {lag: 10, do: func(s lagScene) {
 			s.stop(s.deploy("OLD"))
-			co, err := s.c.StartSimpleConsumer(s.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("OLD")})
+			co, err := s.c.StartSimpleConsumer(s.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("OLD")})
 			require.NoError(s, err)
 			require.NoError(s, co.Unsubscribe(s.Context(), "OLD"))
 			s.send("OLD", 10)
@@ -213,7 +214,7 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 			for i := range 300 {
 				member.Subscriptions = append(member.Subscriptions, protocol.Subscription{Topic: "U" + strconv.Itoa(i)})
 			}
-			conn := dial(s, s.c, "broker-a")
+			conn := rig.Dial(s, s.c, "broker-a")
 			_, err := conn.Heartbeat(s.Context(), &protocol.HeartbeatRequest{ClientID: "many", Consumers: []protocol.ConsumerData{member}})
 			require.NoError(s, err)
 			s.stop(conn)
@@ -247,7 +248,7 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 		"offset set in one queue": {groups: two, lag: 7, do: func(s lagScene) {
 			s.send("T", 8)
 			require.NoError(s, s.c.Admin().CreateGroup(s.Context(), pocketmq.GroupConfig{Name: "g"}))
-			require.NoError(s, s.c.Admin().SetOffset(s.Context(), "g", queue("T", "broker-a", 0), 1))
+			require.NoError(s, s.c.Admin().SetOffset(s.Context(), "g", rig.Queue("T", "broker-a", 0), 1))
 		}},
 		"assigned queues after a subscription": {lag: 3, do: func(s lagScene) {
 			s.stop(s.deploy("T"))
@@ -273,7 +274,7 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 			s.start(broadcasting, "T")
 			s.send("T", 8)
 			member := protocol.ConsumerData{Group: "g", Model: protocol.Broadcasting, Subscriptions: []protocol.Subscription{{Topic: "T"}}}
-			_, err := dial(s, s.c, "broker-a").Heartbeat(s.Context(), &protocol.HeartbeatRequest{ClientID: "idle", Consumers: []protocol.ConsumerData{member}})
+			_, err := rig.Dial(s, s.c, "broker-a").Heartbeat(s.Context(), &protocol.HeartbeatRequest{ClientID: "idle", Consumers: []protocol.ConsumerData{member}})
 			require.NoError(s, err)
 		}},
 		"skipped by tag": {do: func(s lagScene) {
@@ -295,7 +296,7 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}},
 		"popped and acknowledged out of order": {lag: 1, do: func(s lagScene) {
-			co, err := s.c.StartSimpleConsumer(s.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T")})
+			co, err := s.c.StartSimpleConsumer(s.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("T")})
 			require.NoError(s, err)
 			s.send("T", 8)
 			var got []*pocketmq.ReceivedMessage
@@ -349,8 +350,8 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 		"all brokers are down": {unknown: pocketmq.ErrUnreachable, do: func(s lagScene) { s.stop(s.deploy("T")); s.kill("broker-a") }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				s := lagScene{t, run(t, pocketmq.ClusterConfig{Groups: tt.groups, Topics: map[string]int{"T": 2, "OLD": 2}})}
+			rig.Bubble(t, func(t *testing.T) {
+				s := lagScene{t, rig.Run(t, pocketmq.ClusterConfig{Groups: tt.groups, Topics: map[string]int{"T": 2, "OLD": 2}})}
 				tt.do(s)
 				synctest.Wait()
 				want := shownLag{tt.lag, tt.unknown != nil}
@@ -384,8 +385,8 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 }
 
 func TestLagInANamespace(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		s := lagScene{t, run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"dev%T": 2, "T": 2}})}
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		s := lagScene{t, rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"dev%T": 2, "T": 2}})}
 		s.stop(s.start(pocketmq.ConsumerConfig{Namespace: "dev"}, "T"))
 		s.send("dev%T", 4)
 		s.send("T", 6)
@@ -397,13 +398,13 @@ func TestLagInANamespace(t *testing.T) {
 		queues, err := admin.Lag(t.Context(), "g")
 		require.NoError(t, err)
 		require.Len(t, queues, 2)
-		assert.Equal(t, []any{queue("T", "broker-a", 1), int64(2)}, []any{queues[1].Queue, queues[1].Lag})
+		assert.Equal(t, []any{rig.Queue("T", "broker-a", 1), int64(2)}, []any{queues[1].Queue, queues[1].Lag})
 	})
 }
 
 func TestLagIsKnownWhileAnUnrelatedBrokerIsDown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s := lagScene{t, run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")})}
+	rig.Bubble(t, func(t *testing.T) {
+		s := lagScene{t, rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")})}
 		s.topic("A", 2, "broker-a")
 		s.stop(s.deploy("A"))
 		s.kill("broker-b")
@@ -417,8 +418,8 @@ func TestLagIsKnownWhileAnUnrelatedBrokerIsDown(t *testing.T) {
 }
 
 func TestDeletedGroupHasNoLag(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s := lagScene{t, run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})}
+	rig.Bubble(t, func(t *testing.T) {
+		s := lagScene{t, rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})}
 		s.stop(s.deploy("T"))
 		require.NoError(t, s.c.Admin().DeleteGroup(t.Context(), "g"))
 		assert.Zero(t, agreedLag(t, s.c, "g"))
@@ -427,8 +428,8 @@ func TestDeletedGroupHasNoLag(t *testing.T) {
 }
 
 func TestSeparateBrokersLearnTheGroupsOfEachOther(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		s := lagScene{t, run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 2, "OLD": 2}})}
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		s := lagScene{t, rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 2, "OLD": 2}})}
 		s.stop(s.deploy("T", "OLD"))
 		s.stop(s.deploy("T"))
 		b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Name: "broker-b", Dir: t.TempDir(), NameServers: s.c.NameServerAddrs(), Transport: over})
@@ -444,7 +445,7 @@ func TestSeparateBrokersLearnTheGroupsOfEachOther(t *testing.T) {
 		assert.Contains(t, s.c.UnknownLag()["g"], "broker-b")
 		assert.Contains(t, mergedGroup(t, s.c, "g").LagUnknown, "broker-b")
 		for id := range 2 {
-			q := queue("T", "broker-a", id)
+			q := rig.Queue("T", "broker-a", id)
 			require.NoError(t, s.c.Admin().SetOffset(t.Context(), "g", q, 11))
 		}
 		assert.ErrorContains(t, waitConsumedFor(s.c, "g", time.Second), "its lag is 6")
@@ -463,19 +464,19 @@ func TestWaitConsumedAfterACrashCoversQueuesWithoutACommit(t *testing.T) {
 	t.Parallel()
 	for round := range testenv.Size(4, 200) {
 		synctest.Test(t, func(t *testing.T) {
-			s := lagScene{t, run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 8}})}
-			var got inbox
-			s.start(pocketmq.ConsumerConfig{Handler: got.handler("")}, "T")
-			p := producer(t, s.c, pocketmq.ProducerConfig{})
+			s := lagScene{t, rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 8}})}
+			var got rig.Inbox
+			s.start(pocketmq.ConsumerConfig{Handler: got.Handler("")}, "T")
+			p := rig.Producer(t, s.c, pocketmq.ProducerConfig{})
 			for i, body := range []string{"first", "second"} {
-				_, err := p.SendTo(t.Context(), queue("T", "broker-a", (round+i*(1+round/8))%8), text("T", "%s", body))
+				_, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", (round+i*(1+round/8))%8), rig.Text("T", "%s", body))
 				require.NoError(t, err)
 				if i == 1 { // without the heartbeat that Cluster.WaitConsumed requests
 					st := mergedGroup(t, s.c, "g")
 					require.Len(t, st.Queues, 8)
 				}
 				require.NoError(t, waitConsumedFor(s.c, "g", 5*time.Minute))
-				require.Contains(t, strings.Join(got.bodies(), " "), body, "round %d", round)
+				require.Contains(t, strings.Join(got.Bodies(), " "), body, "round %d", round)
 				if i == 0 {
 					time.Sleep(time.Duration(round%7) * time.Second)
 					s.restart("broker-a")

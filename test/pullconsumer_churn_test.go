@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // ledger is what pull consumers of a group were given, and what they may commit: by queue, the
@@ -94,19 +95,19 @@ func (l *ledger) check(t *testing.T, c *pocketmq.Cluster, n int) {
 // The case as it was reported: one consumer on 4 queues, another one comes and
 // goes 20 times.
 func TestPullConsumersLoseNothingWhileMembersChange(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		l := newLedger()
 		var working sync.WaitGroup
-		a := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		a := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		working.Go(func() { assert.ErrorIs(t, l.work(a, false), pocketmq.ErrClosed) })
 		sent := 0
 		for round := range 20 {
-			b := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+			b := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 			working.Go(func() { assert.ErrorIs(t, l.work(b, round%2 == 0), pocketmq.ErrClosed) })
 			for range 100 {
-				_, err := p.Send(t.Context(), text("T", "%d", sent))
+				_, err := p.Send(t.Context(), rig.Text("T", "%d", sent))
 				require.NoError(t, err)
 				sent++
 				if sent%7 == 0 {
@@ -128,17 +129,17 @@ func TestPullConsumersLoseNothingWhenMembersDie(t *testing.T) {
 	t.Parallel()
 	for _, seed := range append([]uint64{1, 2, 3}, testenv.Seeds(testenv.Random, 1)...) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				testenv.Record(t, seed)
 				rng := rand.New(rand.NewPCG(seed, 7))
-				c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				l := newLedger()
 				var working sync.WaitGroup
 				var members []*pocketmq.PullConsumer
 				join := func() {
 					manual := rng.IntN(3) == 0
-					co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T"), ManualCommit: manual, PullBatchSize: 1 + rng.IntN(20)})
+					co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T"), ManualCommit: manual, PullBatchSize: 1 + rng.IntN(20)})
 					members = append(members, co)
 					iterate := rng.IntN(2) == 0
 					working.Go(func() {
@@ -161,7 +162,7 @@ func TestPullConsumersLoseNothingWhenMembersDie(t *testing.T) {
 				sent := 0
 				for range 60 {
 					for range 20 + rng.IntN(30) {
-						_, err := p.Send(t.Context(), text("T", "%d", sent))
+						_, err := p.Send(t.Context(), rig.Text("T", "%d", sent))
 						require.NoError(t, err)
 						sent++
 					}
@@ -175,11 +176,11 @@ func TestPullConsumersLoseNothingWhenMembersDie(t *testing.T) {
 						assert.NoError(t, co.Close())
 					default: // it is partitioned, and polls on what it has
 						members = slices.Delete(members, at, at+1)
-						links(t, c).Drop(co.ClientID(), "*")
-						links(t, c).Drop("*", co.ClientID())
+						rig.Links(t, c).Drop(co.ClientID(), "*")
+						rig.Links(t, c).Drop("*", co.ClientID())
 						time.Sleep(time.Duration(rng.IntN(200)) * time.Second)
 						assert.NoError(t, co.Close())
-						links(t, c).HealAll()
+						rig.Links(t, c).HealAll()
 					}
 				}
 				if len(members) == 0 {
@@ -204,13 +205,13 @@ func TestPullConsumersLoseNothingWhenMembersDie(t *testing.T) {
 // The same on the real scheduler, for the race detector.
 func TestPullConsumersLoseNothingOnTheRealScheduler(t *testing.T) {
 	t.Parallel()
-	c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}, Timings: mqtest.Fast()})
-	p := producer(t, c, pocketmq.ProducerConfig{})
+	c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}, Timings: mqtest.Fast()})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 	l := newLedger()
 	var working sync.WaitGroup
 	var members []*pocketmq.PullConsumer
 	join := func(i int) {
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		members = append(members, co)
 		for range 2 { // two goroutines poll one consumer
 			working.Go(func() { assert.ErrorIs(t, l.work(co, i%2 == 0), pocketmq.ErrClosed) })
@@ -221,7 +222,7 @@ func TestPullConsumersLoseNothingOnTheRealScheduler(t *testing.T) {
 	for i := range 12 {
 		join(i)
 		for range 100 {
-			_, err := p.Send(t.Context(), text("T", "%d", sent))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", sent))
 			require.NoError(t, err)
 			sent++
 		}
@@ -239,16 +240,16 @@ func TestPullConsumersLoseNothingOnTheRealScheduler(t *testing.T) {
 }
 
 func TestUsingAPullConsumerWhileItCloses(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		for round := range rounds(30) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		for round := range rig.Rounds(30) {
 			cfg := pocketmq.PullConsumerConfig{Group: fmt.Sprint("g", round)}
 			if round%2 == 0 {
-				cfg.Subscriptions = all("T")
+				cfg.Subscriptions = rig.All("T")
 			}
 			co := puller(t, c, cfg)
-			q := queue("T", "broker-a", 0)
+			q := rig.Queue("T", "broker-a", 0)
 			calls := []func(ctx context.Context) error{
 				func(ctx context.Context) error { _, err := co.Poll(ctx); return err },
 				func(ctx context.Context) error {
@@ -269,7 +270,7 @@ func TestUsingAPullConsumerWhileItCloses(t *testing.T) {
 					if round%2 == 0 {
 						return co.Subscribe(ctx, "T", pocketmq.Filter{})
 					}
-					return co.Assign(ctx, q, queue("T", "broker-a", 1))
+					return co.Assign(ctx, q, rig.Queue("T", "broker-a", 1))
 				},
 				func(context.Context) error { co.Pause(q); co.Resume(); return co.Assign(context.Background()) },
 			}
@@ -299,14 +300,14 @@ func TestUsingAPullConsumerWhileItCloses(t *testing.T) {
 }
 
 func TestAPullConsumerEndsWithItsPolls(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p, q := queueOf(t, 0, pocketmq.ClusterConfig{})
 		for _, stop := range []func(*pocketmq.PullConsumer) error{
 			(*pocketmq.PullConsumer).Close,
 			func(co *pocketmq.PullConsumer) error { return co.Shutdown(context.Background()) },
 			func(*pocketmq.PullConsumer) error { return c.Close() },
 		} {
-			co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+			co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 			var waiting sync.WaitGroup
 			for range 3 {
 				waiting.Go(func() {
@@ -336,9 +337,9 @@ func TestAPullConsumerEndsWithItsPolls(t *testing.T) {
 }
 
 func TestAPullConsumerThatHasNotStarted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 0, pocketmq.ClusterConfig{})
-		co, err := pocketmq.NewPullConsumer(pocketmq.PullConsumerConfig{Group: "g", InstanceName: "one", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: all("T")})
+		co, err := pocketmq.NewPullConsumer(pocketmq.PullConsumerConfig{Group: "g", InstanceName: "one", NameServers: c.NameServerAddrs(), Transport: c.Transport(), Subscriptions: rig.All("T")})
 		require.NoError(t, err)
 		_, err = co.Poll(t.Context())
 		assert.ErrorIs(t, err, pocketmq.ErrNotStarted)
@@ -361,12 +362,12 @@ func TestAPullConsumerThatHasNotStarted(t *testing.T) {
 }
 
 func TestAPullConsumersCloseDoesNotWaitForUnresponsiveBrokers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 30, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		polled(t, co)
 		polled(t, co)
-		links(t, c).Drop(co.ClientID(), "broker-a/0")
+		rig.Links(t, c).Drop(co.ClientID(), "broker-a/0")
 		begin := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -374,16 +375,16 @@ func TestAPullConsumersCloseDoesNotWaitForUnresponsiveBrokers(t *testing.T) {
 		assert.Equal(t, time.Second, time.Since(begin))
 		assert.ErrorIs(t, err, pocketmq.ErrUnknownOutcome)
 		assert.ErrorContains(t, err, q.String())
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 
-		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		polled(t, co)
 		polled(t, co)
-		links(t, c).Drop(co.ClientID(), "broker-a/0")
+		rig.Links(t, c).Drop(co.ClientID(), "broker-a/0")
 		begin = time.Now()
 		assert.NoError(t, co.Close())
 		assert.LessOrEqual(t, time.Since(begin), 3*time.Second)
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 	})
 }
 
@@ -392,10 +393,10 @@ func TestAResetReachesAPullConsumer(t *testing.T) {
 	t.Parallel()
 	for _, manual := range []bool{false, true} {
 		t.Run(fmt.Sprint("manual commit ", manual), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var events eventLog
-				c, p, q := queueOf(t, 100, pocketmq.ClusterConfig{OnEvent: events.add})
-				co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T"), ManualCommit: manual})
+			rig.Bubble(t, func(t *testing.T) {
+				var events rig.EventLog
+				c, p, q := queueOf(t, 100, pocketmq.ClusterConfig{OnEvent: events.Add})
+				co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T"), ManualCommit: manual})
 				assert.Equal(t, between(0, 100), drained(t, co))
 				require.NoError(t, co.Commit(t.Context()))
 				sendNumbers(t, p, q, 100, 110)
@@ -408,7 +409,7 @@ func TestAResetReachesAPullConsumer(t *testing.T) {
 				assert.Empty(t, drained(t, co))
 				require.NoError(t, co.Commit(t.Context()))
 				assert.Equal(t, int64(110), committedBy(t, co, q))
-				assert.NotEmpty(t, eventsOf[pocketmq.OffsetJumped](&events))
+				assert.NotEmpty(t, rig.EventsOf[pocketmq.OffsetJumped](&events))
 			})
 		})
 	}

@@ -10,12 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestOffsetsPassMessagesWithACollidingTag(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for n := range 111 {
 			m := withN(n)
 			m.Tag = "BB"
@@ -26,19 +27,19 @@ func TestOffsetsPassMessagesWithACollidingTag(t *testing.T) {
 			require.NoError(t, err)
 		}
 		for group, f := range map[string]pocketmq.Filter{"tags": pocketmq.Tags("Aa"), "sql": pocketmq.SQL("TAGS = 'Aa'")} {
-			var in inbox
+			var in rig.Inbox
 			subs := map[string]pocketmq.Filter{"T": f}
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "push-" + group, Subscriptions: subs, Handler: in.handler("push")})
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "push-" + group, Subscriptions: subs, Handler: in.Handler("push")})
 			ctx, cancel := context.WithTimeout(t.Context(), 11*time.Second)
 			for m, err := range puller(t, c, pocketmq.PullConsumerConfig{Group: "poll-" + group, Subscriptions: subs}).Messages(ctx) {
 				if err == nil {
-					in.put("poll", []*pocketmq.MessageExt{m})
+					in.Put("poll", []*pocketmq.MessageExt{m})
 				}
 			}
 			cancel()
-			assert.Equal(t, []string{"100", "100"}, in.bodies(), group)
+			assert.Equal(t, []string{"100", "100"}, in.Bodies(), group)
 			for _, name := range []string{"push-" + group, "poll-" + group} {
-				offset, err := puller(t, c, pocketmq.PullConsumerConfig{Group: name}).Committed(t.Context(), queue("T", "broker-a", 0))
+				offset, err := puller(t, c, pocketmq.PullConsumerConfig{Group: name}).Committed(t.Context(), rig.Queue("T", "broker-a", 0))
 				require.NoError(t, err)
 				assert.EqualValues(t, 111, offset, name)
 			}
@@ -50,14 +51,14 @@ func TestPollCommitsFilteredMessagesOnlyAfterEarlierOnes(t *testing.T) {
 	t.Parallel()
 	for _, manual := range []bool{false, true} {
 		t.Run(fmt.Sprint("manual ", manual), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-				p := producer(t, c, pocketmq.ProducerConfig{})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				co := puller(t, c, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: bySQL("n = 15"), ManualCommit: manual})
 				expect := func(want int64, why string) {
 					t.Helper()
 					time.Sleep(time.Minute)
-					got, err := co.Committed(t.Context(), queue("T", "broker-a", 0))
+					got, err := co.Committed(t.Context(), rig.Queue("T", "broker-a", 0))
 					require.NoError(t, err)
 					if manual {
 						assert.LessOrEqual(t, got, int64(0), why)
@@ -74,7 +75,7 @@ func TestPollCommitsFilteredMessagesOnlyAfterEarlierOnes(t *testing.T) {
 				sendWithN(t, p, 20, 30)
 				expect(15, "the match is not finished")
 				require.NoError(t, co.Commit(t.Context()))
-				got, err := co.Committed(t.Context(), queue("T", "broker-a", 0))
+				got, err := co.Committed(t.Context(), rig.Queue("T", "broker-a", 0))
 				require.NoError(t, err)
 				assert.EqualValues(t, 30, got)
 			})

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/rebalance"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func puller(t testing.TB, c *pocketmq.Cluster, cfg pocketmq.PullConsumerConfig) *pocketmq.PullConsumer {
@@ -64,7 +65,7 @@ func drained(t testing.TB, co *pocketmq.PullConsumer) []string {
 func sendNumbers(t testing.TB, p *pocketmq.Producer, q pocketmq.MessageQueue, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
-		_, err := p.SendTo(t.Context(), q, text(q.Topic, "%d", i))
+		_, err := p.SendTo(t.Context(), q, rig.Text(q.Topic, "%d", i))
 		require.NoError(t, err)
 	}
 }
@@ -89,17 +90,17 @@ func committedBy(t testing.TB, co *pocketmq.PullConsumer, q pocketmq.MessageQueu
 func queueOf(t testing.TB, n int, cfg pocketmq.ClusterConfig) (*pocketmq.Cluster, *pocketmq.Producer, pocketmq.MessageQueue) {
 	t.Helper()
 	cfg.Topics = map[string]int{"T": 1}
-	c := run(t, cfg)
-	p := producer(t, c, pocketmq.ProducerConfig{})
-	q := queue("T", "broker-a", 0)
+	c := rig.Run(t, cfg)
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+	q := rig.Queue("T", "broker-a", 0)
 	sendNumbers(t, p, q, 0, n)
 	return c, p, q
 }
 
 func TestPollWaitsForAMessageOrItsContext(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p, q := queueOf(t, 0, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		begin := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 		defer cancel()
@@ -126,14 +127,14 @@ func TestPollWaitsForAMessageOrItsContext(t *testing.T) {
 }
 
 func TestPollReturnsABatchOfOneQueueInOrder(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 3}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 3}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for id := range 3 {
-			sendNumbers(t, p, queue("T", "broker-a", id), 0, 100)
+			sendNumbers(t, p, rig.Queue("T", "broker-a", id), 0, 100)
 		}
 		for size, cfg := range map[int]int{10: 0, 7: 7, 100: 1000} {
-			co := puller(t, c, pocketmq.PullConsumerConfig{Group: fmt.Sprint("g", size), PullBatchSize: cfg, Subscriptions: all("T")})
+			co := puller(t, c, pocketmq.PullConsumerConfig{Group: fmt.Sprint("g", size), PullBatchSize: cfg, Subscriptions: rig.All("T")})
 			synctest.Wait()
 			next := map[pocketmq.MessageQueue]int64{}
 			largest := 0
@@ -155,35 +156,35 @@ func TestPollReturnsABatchOfOneQueueInOrder(t *testing.T) {
 }
 
 func TestWhatPollReturnedBeforeTheLastPollIsCommitted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 100, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		assert.Equal(t, int64(-1), committedBy(t, co, q), "none")
 		assert.Equal(t, between(0, 10), polled(t, co))
-		sleepUntil(time.Now().Add(time.Minute))
+		rig.SleepUntil(time.Now().Add(time.Minute))
 		assert.Equal(t, int64(-1), committedBy(t, co, q), "the last Poll's may be worked on still, whatever was fetched")
 		assert.Equal(t, between(10, 20), polled(t, co))
 		assert.Equal(t, int64(-1), committedBy(t, co, q))
-		sleepUntil(time.Now().Add(5 * time.Second))
+		rig.SleepUntil(time.Now().Add(5 * time.Second))
 		assert.Equal(t, int64(10), committedBy(t, co, q), "by OffsetPersist")
 		assert.Equal(t, between(20, 30), polled(t, co))
 		require.NoError(t, co.Close())
 
-		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		assert.Equal(t, int64(20), committedBy(t, co, q), "on Close")
 		assert.Equal(t, between(20, 100), drained(t, co), "what the last Poll returned is redelivered")
 		require.NoError(t, co.Shutdown(t.Context()))
 
-		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		assert.Equal(t, int64(100), committedBy(t, co, q), "the Poll that found nothing was one too")
 		assert.Empty(t, drained(t, co))
 	})
 }
 
 func TestMessagesAreConsumedWhenTheLoopCallsForTheNext(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 20, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		i := 0
 		for m, err := range co.Messages(t.Context()) {
 			require.NoError(t, err)
@@ -193,7 +194,7 @@ func TestMessagesAreConsumedWhenTheLoopCallsForTheNext(t *testing.T) {
 				break
 			}
 		}
-		sleepUntil(time.Now().Add(10 * time.Second))
+		rig.SleepUntil(time.Now().Add(10 * time.Second))
 		assert.Equal(t, int64(4), committedBy(t, co, q), "the loop did not request a message after the fifth")
 		assert.Equal(t, between(5, 15), polled(t, co), "nothing is lost when a loop is left")
 
@@ -214,30 +215,30 @@ func TestMessagesAreConsumedWhenTheLoopCallsForTheNext(t *testing.T) {
 		}
 		assert.Equal(t, between(15, 20), got)
 		assert.Equal(t, context.Canceled, last)
-		sleepUntil(time.Now().Add(5 * time.Second))
+		rig.SleepUntil(time.Now().Add(5 * time.Second))
 		assert.Equal(t, int64(20), committedBy(t, co, q))
 	})
 }
 
 func TestManualCommitLeavesItToCommit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 3000, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T"), ManualCommit: true})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T"), ManualCommit: true})
 		require.NoError(t, co.Commit(t.Context()), "nothing to commit")
 		assert.Equal(t, int64(-1), committedBy(t, co, q))
 		assert.Len(t, drained(t, co), 3000, "what is not committed does not fill the consumer up")
-		sleepUntil(time.Now().Add(time.Minute))
+		rig.SleepUntil(time.Now().Add(time.Minute))
 		assert.Equal(t, int64(-1), committedBy(t, co, q))
 		require.NoError(t, co.Close())
 
-		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T"), ManualCommit: true})
+		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T"), ManualCommit: true})
 		assert.Equal(t, between(0, 10), polled(t, co), "all over again")
 		require.NoError(t, co.Commit(t.Context()))
 		assert.Equal(t, int64(10), committedBy(t, co, q), "after the last message that Poll returned, at once")
 		assert.Equal(t, between(10, 20), polled(t, co))
 		require.NoError(t, co.Close())
 
-		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co = puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		assert.Equal(t, between(10, 20), polled(t, co))
 		require.NoError(t, co.Commit(t.Context()))
 		assert.Equal(t, int64(20), committedBy(t, co, q), "Commit counts in addition to the automatic commits, too")
@@ -245,9 +246,9 @@ func TestManualCommitLeavesItToCommit(t *testing.T) {
 }
 
 func TestCommitNamesOffsetsThatWereNotStored(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 30, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T"), ManualCommit: true})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T"), ManualCommit: true})
 		polled(t, co)
 		h := c.Inject(pocketmq.Fault{Code: protocol.CodeUpdateConsumerOffset, Drop: true})
 		begin := time.Now()
@@ -259,15 +260,15 @@ func TestCommitNamesOffsetsThatWereNotStored(t *testing.T) {
 		assert.ErrorContains(t, err, q.String())
 		h.Remove()
 		assert.ErrorIs(t, co.Commit(ctx), context.DeadlineExceeded)
-		sleepUntil(time.Now().Add(10 * time.Second))
+		rig.SleepUntil(time.Now().Add(10 * time.Second))
 		assert.Equal(t, int64(10), committedBy(t, co, q), "tried again in the background")
 	})
 }
 
 func TestSeek(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p, q := queueOf(t, 50, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		assert.Equal(t, between(0, 10), polled(t, co))
 		require.NoError(t, co.Seek(t.Context(), q, 40))
 		require.NoError(t, co.Commit(t.Context()))
@@ -279,14 +280,14 @@ func TestSeek(t *testing.T) {
 
 		// While a long poll is in flight and its response is late.
 		synctest.Wait()
-		links(t, c).Delay("broker-a/0", co.ClientID(), 200*time.Millisecond)
+		rig.Links(t, c).Delay("broker-a/0", co.ClientID(), 200*time.Millisecond)
 		go sendNumbers(t, p, q, 50, 60)
 		time.Sleep(100 * time.Millisecond)
 		require.NoError(t, co.Seek(t.Context(), q, 55))
 		assert.Equal(t, between(55, 60), drained(t, co))
-		links(t, c).HealAll()
+		rig.Links(t, c).HealAll()
 
-		for _, err := range []error{co.Seek(t.Context(), queue("T", "broker-a", 1), 0), co.SeekTime(t.Context(), queue("U", "broker-a", 0), time.Now())} {
+		for _, err := range []error{co.Seek(t.Context(), rig.Queue("T", "broker-a", 1), 0), co.SeekTime(t.Context(), rig.Queue("U", "broker-a", 0), time.Now())} {
 			assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 			assert.ErrorContains(t, err, "does not hold")
 		}
@@ -297,16 +298,16 @@ func TestSeek(t *testing.T) {
 }
 
 func TestSeekTime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
 		begin := time.Now()
 		for i := range 10 {
 			sendNumbers(t, p, q, i, i+1)
 			time.Sleep(time.Second)
 		}
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		require.NoError(t, co.SeekTime(t.Context(), q, begin.Add(7*time.Second)))
 		assert.Equal(t, between(7, 10), polled(t, co))
 		require.NoError(t, co.SeekTime(t.Context(), q, begin.Add(-time.Hour)))
@@ -319,10 +320,10 @@ func TestSeekTime(t *testing.T) {
 }
 
 func TestAnOffsetOutsideTheQueueJumpsAndIsReported(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c, p, q := queueOf(t, 20, pocketmq.ClusterConfig{OnEvent: events.add})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T"), ManualCommit: true})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c, p, q := queueOf(t, 20, pocketmq.ClusterConfig{OnEvent: events.Add})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T"), ManualCommit: true})
 		require.NoError(t, co.Seek(t.Context(), q, 1_000_000), "nothing is checked")
 		assert.Empty(t, polled(t, co))
 		sendNumbers(t, p, q, 20, 21)
@@ -332,7 +333,7 @@ func TestAnOffsetOutsideTheQueueJumpsAndIsReported(t *testing.T) {
 		require.NoError(t, co.Commit(t.Context()))
 		assert.Equal(t, int64(10), committedBy(t, co, q))
 		synctest.Wait()
-		jumps := eventsOf[pocketmq.OffsetJumped](&events)
+		jumps := rig.EventsOf[pocketmq.OffsetJumped](&events)
 		require.Len(t, jumps, 2)
 		for i, want := range []struct{ from, to int64 }{{1_000_000, 20}, {-7, 0}} {
 			j := jumps[i]
@@ -344,21 +345,21 @@ func TestAnOffsetOutsideTheQueueJumpsAndIsReported(t *testing.T) {
 
 // A commit after a jump is the offset at which the queue resumes, not the unreadable one.
 func TestCommitAfterAJumpIsInRange(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 20, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		require.NoError(t, co.Seek(t.Context(), q, 1_000_000))
 		assert.Empty(t, polled(t, co))
-		sleepUntil(time.Now().Add(10 * time.Second))
+		rig.SleepUntil(time.Now().Add(10 * time.Second))
 		assert.Equal(t, int64(20), committedBy(t, co, q))
 	})
 }
 
 func TestAssignReplacesTheFormerSet(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2, "U": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		a0, a1, b0, u := queue("T", "broker-a", 0), queue("T", "broker-a", 1), queue("T", "broker-b", 0), queue("U", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2, "U": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		a0, a1, b0, u := rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 1), rig.Queue("T", "broker-b", 0), rig.Queue("U", "broker-a", 0)
 		for i, q := range []pocketmq.MessageQueue{a0, a1, b0, u} {
 			sendNumbers(t, p, q, 100*i, 100*i+20)
 		}
@@ -389,9 +390,9 @@ func TestAssignReplacesTheFormerSet(t *testing.T) {
 }
 
 func TestAssignAndSubscribeExcludeEachOther(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 0, pocketmq.ClusterConfig{})
-		subscribed := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		subscribed := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		assert.ErrorIs(t, subscribed.Assign(t.Context(), q), pocketmq.ErrInvalidConfig)
 		later := puller(t, c, pocketmq.PullConsumerConfig{Group: "h"})
 		require.NoError(t, later.Subscribe(t.Context(), "T", pocketmq.Filter{}))
@@ -402,9 +403,9 @@ func TestAssignAndSubscribeExcludeEachOther(t *testing.T) {
 		require.NoError(t, assigned.Assign(t.Context()))
 		assert.ErrorIs(t, assigned.Subscribe(t.Context(), "T", pocketmq.Filter{}), pocketmq.ErrInvalidConfig)
 
-		assert.ErrorIs(t, assigned.Assign(t.Context(), queue("no/good", "b", 0)), pocketmq.ErrIllegalName)
-		assert.ErrorIs(t, assigned.Assign(t.Context(), queue("T", "", 0)), pocketmq.ErrInvalidConfig)
-		assert.ErrorIs(t, assigned.Assign(t.Context(), queue("T", "b", -1)), pocketmq.ErrInvalidConfig)
+		assert.ErrorIs(t, assigned.Assign(t.Context(), rig.Queue("no/good", "b", 0)), pocketmq.ErrIllegalName)
+		assert.ErrorIs(t, assigned.Assign(t.Context(), rig.Queue("T", "", 0)), pocketmq.ErrInvalidConfig)
+		assert.ErrorIs(t, assigned.Assign(t.Context(), rig.Queue("T", "b", -1)), pocketmq.ErrInvalidConfig)
 		assert.Empty(t, assigned.Assignment(), "nothing has changed")
 		assert.ErrorIs(t, later.Subscribe(t.Context(), "no/good", pocketmq.Filter{}), pocketmq.ErrIllegalName)
 		assert.ErrorIs(t, later.Subscribe(t.Context(), "U", pocketmq.Tags("a||b")), pocketmq.ErrInvalidConfig)
@@ -412,21 +413,21 @@ func TestAssignAndSubscribeExcludeEachOther(t *testing.T) {
 }
 
 func TestAssignedConsumerTakesNoPartInRebalance(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.add})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, OnEvent: events.Add})
 		assigned := puller(t, c, pocketmq.PullConsumerConfig{})
 		require.NoError(t, assigned.Assign(t.Context(), queuesOf(4, "broker-a")...))
 		reader := puller(t, c, pocketmq.PullConsumerConfig{})
-		_, err := reader.Pull(t.Context(), queue("T", "broker-a", 0), 0, 1)
+		_, err := reader.Pull(t.Context(), rig.Queue("T", "broker-a", 0), 0, 1)
 		require.NoError(t, err)
-		one := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
-		two := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		one := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
+		two := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		time.Sleep(5 * time.Minute)
 		assert.Len(t, assigned.Assignment(), 4)
 		assert.Len(t, one.Assignment(), 2)
 		assert.Len(t, two.Assignment(), 2)
-		for _, e := range eventsOf[pocketmq.Rebalanced](&events) {
+		for _, e := range rig.EventsOf[pocketmq.Rebalanced](&events) {
 			assert.Contains(t, []string{one.ClientID(), two.ClientID()}, e.Client)
 		}
 		members, ok := c.Broker("broker-a", 0).Group("g")
@@ -437,12 +438,12 @@ func TestAssignedConsumerTakesNoPartInRebalance(t *testing.T) {
 
 // Assigned queues stay, whatever happens to their routes.
 func TestAssignedQueuesOutliveTheirRoute(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
-		q, later := queue("T", "broker-a", 0), queue("later", "broker-a", 0)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		q, later := rig.Queue("T", "broker-a", 0), rig.Queue("later", "broker-a", 0)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		co := puller(t, c, pocketmq.PullConsumerConfig{ManualCommit: true})
-		require.NoError(t, co.Assign(t.Context(), q, later, queue("T", "broker-z", 3)), "no route yet is no error")
+		require.NoError(t, co.Assign(t.Context(), q, later, rig.Queue("T", "broker-z", 3)), "no route yet is no error")
 		sendNumbers(t, p, q, 0, 10)
 		assert.Equal(t, between(0, 10), drained(t, co))
 
@@ -461,13 +462,13 @@ func TestAssignedQueuesOutliveTheirRoute(t *testing.T) {
 }
 
 func TestPullConsumersShareQueuesWithTheirGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}, OnEvent: events.add})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		one := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T"), Strategy: rebalance.AveragelyByCircle})
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}, OnEvent: events.Add})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		one := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T"), Strategy: rebalance.AveragelyByCircle})
 		assert.Len(t, one.Assignment(), 8)
-		two := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T"), Strategy: rebalance.AveragelyByCircle})
+		two := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T"), Strategy: rebalance.AveragelyByCircle})
 		synctest.Wait()
 		queues, err := one.Queues(t.Context(), "T")
 		require.NoError(t, err)
@@ -480,26 +481,26 @@ func TestPullConsumersShareQueuesWithTheirGroup(t *testing.T) {
 			assert.ElementsMatch(t, share, co.Assignment())
 		}
 		for i := range 80 {
-			_, err := p.Send(t.Context(), text("T", "%d", i))
+			_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		got := append(drained(t, one), drained(t, two)...)
 		slices.Sort(got)
-		assert.Equal(t, numbers(80), got)
+		assert.Equal(t, rig.Numbers(80), got)
 		require.NoError(t, two.Close())
 		synctest.Wait()
 		assert.Len(t, one.Assignment(), 8)
-		assert.NotEmpty(t, eventsOf[pocketmq.Rebalanced](&events))
+		assert.NotEmpty(t, rig.EventsOf[pocketmq.Rebalanced](&events))
 	})
 }
 
 func TestPullConsumersFilterExactly(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
 		for i := range 40 {
-			m := text("T", "%d", i)
+			m := rig.Text("T", "%d", i)
 			m.Tag = []string{"BB", "Aa"}[i%2] // the same hash
 			_, err := p.Send(t.Context(), m)
 			require.NoError(t, err)
@@ -529,11 +530,11 @@ func TestPullConsumersFilterExactly(t *testing.T) {
 }
 
 func TestPausedQueuesAreNotPolled(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q0, q1 := queue("T", "broker-a", 0), queue("T", "broker-a", 1)
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q0, q1 := rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 1)
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		sendNumbers(t, p, q0, 0, 10)
 		sendNumbers(t, p, q1, 10, 20)
 		synctest.Wait() // all are fetched
@@ -551,7 +552,7 @@ func TestPausedQueuesAreNotPolled(t *testing.T) {
 }
 
 func TestPullReadsOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p, q := queueOf(t, 100, pocketmq.ClusterConfig{})
 		co := puller(t, c, pocketmq.PullConsumerConfig{})
 		pull := func(offset int64, max int) *pocketmq.PullResult {
@@ -587,11 +588,11 @@ func TestPullReadsOnce(t *testing.T) {
 		assert.Equal(t, int64(-1), committedBy(t, co, q), "nothing is committed")
 		assert.Empty(t, co.Assignment())
 
-		_, err := co.Pull(t.Context(), queue("T", "broker-a", 1), 0, 1)
+		_, err := co.Pull(t.Context(), rig.Queue("T", "broker-a", 1), 0, 1)
 		assert.Error(t, err)
-		_, err = co.Pull(t.Context(), queue("nope", "broker-a", 0), 0, 1)
+		_, err = co.Pull(t.Context(), rig.Queue("nope", "broker-a", 0), 0, 1)
 		assert.ErrorIs(t, err, pocketmq.ErrNoRoute)
-		_, err = co.Pull(t.Context(), queue("T", "broker-z", 0), 0, 1)
+		_, err = co.Pull(t.Context(), rig.Queue("T", "broker-z", 0), 0, 1)
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		_, err = co.Pull(t.Context(), q, 0, -1)
 		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
@@ -609,7 +610,7 @@ func TestPullReadsOnce(t *testing.T) {
 }
 
 func TestPullOfAnEmptyQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, q := queueOf(t, 0, pocketmq.ClusterConfig{})
 		co := puller(t, c, pocketmq.PullConsumerConfig{})
 		for offset, want := range map[int64]pocketmq.PullStatus{0: pocketmq.PullNoNewMessage, -1: pocketmq.PullOffsetIllegal, 1: pocketmq.PullOffsetIllegal} {
@@ -627,10 +628,10 @@ func TestPullStatusesHaveRocketMQsNames(t *testing.T) {
 }
 
 func TestWhereAPullConsumerStarts(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
 		sendNumbers(t, p, q, 0, 5)
 		time.Sleep(time.Minute)
 		later := time.Now()
@@ -646,7 +647,7 @@ func TestWhereAPullConsumerStarts(t *testing.T) {
 			for _, assign := range []bool{false, true} {
 				cfg := pocketmq.PullConsumerConfig{Group: fmt.Sprint(name, assign), From: tc.from, ManualCommit: assign}
 				if !assign {
-					cfg.Subscriptions = all("T")
+					cfg.Subscriptions = rig.All("T")
 				}
 				co := puller(t, c, cfg)
 				if assign {
@@ -665,11 +666,11 @@ func TestWhereAPullConsumerStarts(t *testing.T) {
 }
 
 func TestBroadcastingPullConsumersKeepTheirOwnOffsets(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		c, p, q := queueOf(t, 0, pocketmq.ClusterConfig{})
 		start := func(name string) *pocketmq.PullConsumer {
-			return puller(t, c, pocketmq.PullConsumerConfig{InstanceName: name, Model: pocketmq.Broadcasting, OffsetDir: dir, Subscriptions: all("T")})
+			return puller(t, c, pocketmq.PullConsumerConfig{InstanceName: name, Model: pocketmq.Broadcasting, OffsetDir: dir, Subscriptions: rig.All("T")})
 		}
 		one, two := start("one"), start("two")
 		sendNumbers(t, p, q, 0, 30)
@@ -684,7 +685,7 @@ func TestBroadcastingPullConsumersKeepTheirOwnOffsets(t *testing.T) {
 		one, two = start("one"), start("two")
 		assert.Equal(t, int64(30), committedBy(t, one, q))
 		assert.Equal(t, int64(10), committedBy(t, two, q))
-		assert.Equal(t, int64(-1), committedBy(t, two, queue("T", "broker-a", 7)))
+		assert.Equal(t, int64(-1), committedBy(t, two, rig.Queue("T", "broker-a", 7)))
 		assert.Empty(t, drained(t, one))
 		assert.Equal(t, between(10, 30), drained(t, two))
 		require.NoError(t, two.Seek(t.Context(), q, 3))
@@ -709,7 +710,7 @@ func TestPullConsumerConfigIsChecked(t *testing.T) {
 }
 
 func TestASubscribedTopicMayComeLater(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, p, q := queueOf(t, 0, pocketmq.ClusterConfig{})
 		co := puller(t, c, pocketmq.PullConsumerConfig{})
 		time.Sleep(time.Minute)
@@ -726,9 +727,9 @@ func TestASubscribedTopicMayComeLater(t *testing.T) {
 }
 
 func TestPollWithoutRetriesOrDeadLetters(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c, _, _ := queueOf(t, 5, pocketmq.ClusterConfig{})
-		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: all("T")})
+		co := puller(t, c, pocketmq.PullConsumerConfig{Subscriptions: rig.All("T")})
 		drained(t, co)
 		time.Sleep(5 * time.Minute)
 		for _, q := range co.Assignment() {

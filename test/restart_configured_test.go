@@ -10,21 +10,22 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestAConfiguredInvisibleDurationOutlastsARestart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		cfg := jobsCluster(t)
-		simple := pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: all("T"), InvisibleDuration: time.Hour}
-		c := run(t, cfg)
-		mqtest.Publish(t, c, text("T", "job"))
+		simple := pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: rig.All("T"), InvisibleDuration: time.Hour}
+		c := rig.Run(t, cfg)
+		mqtest.Publish(t, c, rig.Text("T", "job"))
 		co, err := c.StartSimpleConsumer(t.Context(), simple)
 		require.NoError(t, err)
 		got, err := co.Receive(t.Context(), 1, 0)
 		require.NoError(t, err)
-		stop(t, c)
+		rig.Stop(t, c)
 
-		co, err = run(t, cfg).StartSimpleConsumer(t.Context(), simple)
+		co, err = rig.Run(t, cfg).StartSimpleConsumer(t.Context(), simple)
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -35,13 +36,13 @@ func TestAConfiguredInvisibleDurationOutlastsARestart(t *testing.T) {
 }
 
 func TestAConfiguredTransactionImmunityOutlastsARestart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		cfg := jobsCluster(t)
 		cfg.Timings.TransactionImmunity = time.Hour
-		c := run(t, cfg)
+		c := rig.Run(t, cfg)
 		transacting(t, c, true)
 		killCluster(t, c)
-		c = run(t, cfg)
+		c = rig.Run(t, cfg)
 		transacting(t, c, false)
 		time.Sleep(59 * time.Minute)
 		assert.Empty(t, mqtest.Messages(t, c, "T"))

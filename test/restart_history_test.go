@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 const (
@@ -62,19 +63,19 @@ type restartJob struct {
 func runRestartPhase(t *testing.T, rec *testenv.Run, c *pocketmq.Cluster, cfg pocketmq.ClusterConfig) {
 	rng := rand.New(rand.NewPCG(rec.Seed, 40))
 	kinds := []pocketmq.MessageType{"", pocketmq.MessageTypeLite, pocketmq.MessageTypePriority}
-	h := &restartPhase{t: t, rec: rec, kind: pick(rng, kinds), rng: rand.New(rand.NewPCG(rec.Seed, 41)), jobs: map[string]*restartJob{}}
+	h := &restartPhase{t: t, rec: rec, kind: rig.Pick(rng, kinds), rng: rand.New(rand.NewPCG(rec.Seed, 41)), jobs: map[string]*restartJob{}}
 	topic := pocketmq.TopicConfig{Name: restartName, ReadQueues: restartQueues, MessageType: h.kind}
 	require.NoError(t, c.Admin().CreateTopic(t.Context(), topic))
-	stop(t, c)
+	rig.Stop(t, c)
 	cfg.Groups = slices.Clone(cfg.Groups)
 	cfg.Groups[0].Config.Retention = time.Hour
 	cfg.Timings.TransactionScan, cfg.Timings.TransactionImmunity = 10*time.Second, restartInvisible
 	for i := range restartRuns {
-		h.runOnce(run(t, cfg), rng, i)
+		h.runOnce(rig.Run(t, cfg), rng, i)
 		time.Sleep(time.Duration(1+rng.IntN(3000)) * time.Millisecond)
 	}
 	h.finishing = true
-	c = run(t, cfg)
+	c = rig.Run(t, cfg)
 	h.resend(c)
 	h.startClients(c)
 	time.Sleep(restartInvisible + 15*time.Second)
@@ -85,13 +86,13 @@ func runRestartPhase(t *testing.T, rec *testenv.Run, c *pocketmq.Cluster, cfg po
 
 func (h *restartPhase) runOnce(c *pocketmq.Cluster, rng *rand.Rand, number int) {
 	t := h.t
-	if rng.IntN(6) == 0 && *transport == "memory" {
+	if rng.IntN(6) == 0 && *rig.TransportFlag == "memory" {
 		h.rec.Op("kill run %d at its start", number)
 		killCluster(t, c)
 		return
 	}
-	exposed := rng.IntN(4) == 0 || *transport != "memory"
-	if exposed && *transport == "memory" {
+	exposed := rng.IntN(4) == 0 || *rig.TransportFlag != "memory"
+	if exposed && *rig.TransportFlag == "memory" {
 		startIdleService(t, c)
 	}
 	h.rec.Op("run %d, with clients in other processes: %t", number, exposed)
@@ -124,7 +125,7 @@ func (h *restartPhase) end(c *pocketmq.Cluster, rng *rand.Rand, exposed bool) {
 	killed, ended := false, time.Now()
 	switch how {
 	case "close":
-		stop(t, c)
+		rig.Stop(t, c)
 	case "shutdown":
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -133,7 +134,7 @@ func (h *restartPhase) end(c *pocketmq.Cluster, rng *rand.Rand, exposed bool) {
 		id := c.Master("broker-a").ID()
 		require.NoError(t, c.Kill("broker-a", id))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", id))
-		awaitGroup(t, c)
+		rig.AwaitGroup(t, c)
 		time.Sleep(5 * time.Second)
 		fallthrough
 	default:
@@ -162,15 +163,15 @@ func (h *restartPhase) end(c *pocketmq.Cluster, rng *rand.Rand, exposed bool) {
 
 func (h *restartPhase) startClients(c *pocketmq.Cluster) *pocketmq.Producer {
 	h.ending = false
-	consumer(h.t, c, pocketmq.ConsumerConfig{
-		Group: restartName, Subscriptions: all(restartName), From: pocketmq.FromFirstOffset, Pop: true, Handler: h.handle,
+	rig.Consumer(h.t, c, pocketmq.ConsumerConfig{
+		Group: restartName, Subscriptions: rig.All(restartName), From: pocketmq.FromFirstOffset, Pop: true, Handler: h.handle,
 		LiteTopics: h.isLite(), Concurrency: 32, MaxReconsume: 100, InvisibleDuration: restartInvisible, ConsumeTimeout: -1,
 		PullBatchSize: 1, // a prefetched delivery would not count
 	})
 	commit := func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 		return pocketmq.TransactionCommit, nil
 	}
-	return producer(h.t, c, pocketmq.ProducerConfig{Group: restartName, CheckTransaction: commit})
+	return rig.Producer(h.t, c, pocketmq.ProducerConfig{Group: restartName, CheckTransaction: commit})
 }
 
 func (h *restartPhase) isLite() bool { return h.kind == pocketmq.MessageTypeLite }
@@ -194,7 +195,7 @@ func (h *restartPhase) resend(c *pocketmq.Cluster) {
 }
 
 func (h *restartPhase) send(p *pocketmq.Producer, id string, j *restartJob) {
-	m, undecided := text(restartName, "%s", id), j.open
+	m, undecided := rig.Text(restartName, "%s", id), j.open
 	m.Priority = j.priority
 	if h.isLite() {
 		m.LiteTopic = id
@@ -208,11 +209,11 @@ func (h *restartPhase) send(p *pocketmq.Producer, id string, j *restartJob) {
 	h.mu.Unlock()
 	h.rec.Op("send job %s, in an open transaction: %t", id, undecided)
 	if !undecided {
-		require.NoError(h.t, second(p.Send(h.t.Context(), m)))
+		require.NoError(h.t, rig.ErrorOf(p.Send(h.t.Context(), m)))
 		return
 	}
 	unknown := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
-	require.NoError(h.t, second(p.SendInTransaction(h.t.Context(), m, unknown)))
+	require.NoError(h.t, rig.ErrorOf(p.SendInTransaction(h.t.Context(), m, unknown)))
 }
 
 func (h *restartPhase) handle(ctx context.Context, msgs []*pocketmq.MessageExt) error {
@@ -222,9 +223,9 @@ func (h *restartPhase) handle(ctx context.Context, msgs []*pocketmq.MessageExt) 
 		<-ctx.Done()
 		return ctx.Err()
 	case restartWaiting:
-		return pocketmq.RetryIn(errTrial, wait)
+		return pocketmq.RetryIn(rig.ErrTrial, wait)
 	case restartDead:
-		return pocketmq.DeadLetter(errTrial)
+		return pocketmq.DeadLetter(rig.ErrTrial)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // The child of a test gets the address of a name server, or the directory of its own cluster.
@@ -24,7 +25,7 @@ const (
 
 // TestHolderChild prints the first message that it pops, and holds it until it is killed.
 func TestHolderChild(t *testing.T) {
-	cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Concurrency: 1, InvisibleDuration: time.Hour}
+	cfg := pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Pop: true, Concurrency: 1, InvisibleDuration: time.Hour}
 	cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 		fmt.Printf("%s\n", msgs[0].Body)
 		<-ctx.Done()
@@ -38,7 +39,7 @@ func TestHolderChild(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, co.Start(t.Context()))
 	case dir != "":
-		consumer(t, run(t, pocketmq.ClusterConfig{Dir: dir}), cfg)
+		rig.Consumer(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir}), cfg)
 	default:
 		t.Skip("a child process of other tests")
 	}
@@ -65,8 +66,8 @@ func startHolder(t *testing.T, variable, value string) (kill func()) {
 
 // firstVisible sends the message "new" and pops one. A pop prefers expired messages.
 func firstVisible(t *testing.T, c *pocketmq.Cluster) string {
-	mqtest.Publish(t, c, text("T", "new"))
-	co, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: all("T")})
+	mqtest.Publish(t, c, rig.Text("T", "new"))
+	co, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: rig.All("T")})
 	require.NoError(t, err)
 	got, err := co.Receive(t.Context(), 1, 0)
 	require.NoError(t, err)
@@ -77,17 +78,17 @@ func firstVisible(t *testing.T, c *pocketmq.Cluster) string {
 func TestAClientInAnotherProcessKeepsItsInvisibleTime(t *testing.T) {
 	t.Parallel()
 	cfg := jobsCluster(t)
-	stop(t, run(t, cfg)) // the directory has had a run in memory
+	rig.Stop(t, rig.Run(t, cfg)) // the directory has had a run in memory
 	cfg.Transport = pocketmq.TCP("127.0.0.1")
-	c := run(t, cfg)
-	mqtest.Publish(t, c, text("T", "held"))
+	c := rig.Run(t, cfg)
+	mqtest.Publish(t, c, rig.Text("T", "held"))
 	startHolder(t, holderAddrEnv, c.NameServerAddrs()[0])
 	require.NoError(t, c.Kill("broker-a", 0))
 	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 	assert.Equal(t, "new", firstVisible(t, c))
 	for _, cfg.Transport = range []pocketmq.Transport{pocketmq.TCP("127.0.0.1"), nil, nil} {
 		killCluster(t, c)
-		c = run(t, cfg)
+		c = rig.Run(t, cfg)
 		assert.Equal(t, "new", firstVisible(t, c))
 	}
 }
@@ -95,10 +96,10 @@ func TestAClientInAnotherProcessKeepsItsInvisibleTime(t *testing.T) {
 func TestTheJobOfAKilledProcessIsVisibleAtTheNextStart(t *testing.T) {
 	t.Parallel()
 	cfg := jobsCluster(t)
-	c := run(t, cfg)
-	mqtest.Publish(t, c, text("T", "held"))
-	stop(t, c)
+	c := rig.Run(t, cfg)
+	mqtest.Publish(t, c, rig.Text("T", "held"))
+	rig.Stop(t, c)
 	kill := startHolder(t, holderDirEnv, cfg.Dir)
 	kill()
-	assert.Equal(t, "held", firstVisible(t, run(t, cfg)))
+	assert.Equal(t, "held", firstVisible(t, rig.Run(t, cfg)))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // fullDiskCase is one way in which a backlog of group g in topic T ends on a disk without a free byte.
@@ -53,7 +54,7 @@ func (tc fullDiskCase) run(t *testing.T, dir string, fill func(*retentionRig)) {
 	r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true, MinFreeBytes: 256 << 10}, func(cfg *pocketmq.ClusterConfig) {
 		cfg.Dir = dir
 		if tc.failover {
-			withFailover(cfg)
+			rig.WithFailover(cfg)
 		} else if tc.slave {
 			cfg.Groups[0].Slaves = 1
 		}
@@ -66,7 +67,7 @@ func (tc fullDiskCase) run(t *testing.T, dir string, fill func(*retentionRig)) {
 		require.NoError(t, err)
 	}
 	if tc.pop {
-		popper, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T")})
+		popper, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("T")})
 		require.NoError(t, err)
 		_, err = popper.Receive(t.Context(), 2, 20*time.Second)
 		require.NoError(t, err)
@@ -83,13 +84,13 @@ func (tc fullDiskCase) run(t *testing.T, dir string, fill func(*retentionRig)) {
 			require.NoError(t, r.c.Restart(t.Context(), "broker-a", id))
 		}
 	}
-	time.Sleep(pastRetention)
-	_, err := r.p.Send(t.Context(), text("noise", "refused"))
+	time.Sleep(rig.PastRetention)
+	_, err := r.p.Send(t.Context(), rig.Text("noise", "refused"))
 	require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 	require.EqualValues(t, fullDiskBacklog, r.stored("T"))
 
 	require.NoError(t, tc.end(r))
-	time.Sleep(2 * pastRetention)
+	time.Sleep(2 * rig.PastRetention)
 	r.noise(5)
 	for b := range r.c.Brokers() {
 		assert.Less(t, b.Metrics().Store.LogBytes, int64(fullDiskBacklog*len(body)/2), "member %d", b.ID())
@@ -100,7 +101,7 @@ func TestADiskWithoutAFreeByteRecoversOnceItsMessagesMayGo(t *testing.T) {
 	t.Parallel()
 	for name, tc := range fullDiskCases() {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				tc.run(t, t.TempDir(), func(r *retentionRig) {
 					for b := range r.c.Brokers() {
 						require.NoError(t, r.c.FullDisk("broker-a", b.ID(), true))
@@ -147,10 +148,10 @@ func TestRetentionFreesADiskWithoutAFreeByte(t *testing.T) {
 		"without a guard":          {change: func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Config.MinFreeBytes = -1 }},
 		"in one file":              {change: func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Config.CommitLogFileSize = 0 }},
 		"restart with a slave":     {change: func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 }, restart: true},
-		"restart without a master": {change: withFailover, restart: true},
+		"restart without a master": {change: rig.WithFailover, restart: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newRetentionRig(t, pocketmq.BrokerConfig{MinFreeBytes: 64 << 10}, inDir(t), tc.change)
 				r.noise(400)
 				time.Sleep(11 * time.Second) // between two runs of retention
@@ -166,10 +167,10 @@ func TestRetentionFreesADiskWithoutAFreeByte(t *testing.T) {
 						require.NoError(t, r.c.Restart(t.Context(), "broker-a", b.ID()))
 					}
 				} else {
-					_, err := r.p.Send(t.Context(), text("T", "refused"))
+					_, err := r.p.Send(t.Context(), rig.Text("T", "refused"))
 					require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 				}
-				time.Sleep(3 * pastRetention)
+				time.Sleep(3 * rig.PastRetention)
 				r.noise(5)
 			})
 		})

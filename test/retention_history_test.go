@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // TestRetentionHistories runs consumer groups that stop for longer than the retention, under
@@ -50,7 +51,7 @@ func newRetentionHistory(t *testing.T, rec *testenv.Run) *retentionHistory {
 		stateHistory: stateHistory{t: t, rec: rec, members: int64(seed%3) + 1}, keep: seed%4 != 3,
 		acked: make(map[string][]string), received: make(map[string]map[string]bool),
 	}
-	cfg := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: smallFile, Retention: 15 * time.Second, KeepUnconsumed: h.keep, MinFreeBytes: -1}
+	cfg := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: rig.SmallFile, Retention: 15 * time.Second, KeepUnconsumed: h.keep, MinFreeBytes: -1}
 	if h.failover = h.members == 3; h.failover {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
@@ -60,15 +61,15 @@ func newRetentionHistory(t *testing.T, rec *testenv.Run) *retentionHistory {
 	case !h.keep:
 		retention["T"], cfg.Retention = time.Hour, 40*time.Second
 	case seed%4 == 1:
-		cfg.Retention, cfg.RetentionBytes, retention = -1, 4*smallFile, nil
+		cfg.Retention, cfg.RetentionBytes, retention = -1, 4*rig.SmallFile, nil
 	}
-	h.c = run(t, pocketmq.ClusterConfig{
-		Logger: rec.Logger(), Dir: t.TempDir(), Topics: map[string]int{"T": 1, "work": 2, "noise": 1}, TopicRetention: retention, Groups: pair(int(h.members-1), cfg),
+	h.c = rig.Run(t, pocketmq.ClusterConfig{
+		Logger: rec.Logger(), Dir: t.TempDir(), Topics: map[string]int{"T": 1, "work": 2, "noise": 1}, TopicRetention: retention, Groups: rig.Pair(int(h.members-1), cfg),
 	})
-	h.p = producer(t, h.c, pocketmq.ProducerConfig{Retries: -1})
+	h.p = rig.Producer(t, h.c, pocketmq.ProducerConfig{Retries: -1})
 	for _, r := range []pocketmq.ConsumerConfig{
-		{Group: "pull", Subscriptions: all("work")}, {Group: "pop", Subscriptions: all("work"), Pop: true},
-		{Group: "light", Subscriptions: all(lightQueueOf(0)), LightParent: "work"}, {Group: "absent", Subscriptions: all("T")},
+		{Group: "pull", Subscriptions: rig.All("work")}, {Group: "pop", Subscriptions: rig.All("work"), Pop: true},
+		{Group: "light", Subscriptions: rig.All(lightQueueOf(0)), LightParent: "work"}, {Group: "absent", Subscriptions: rig.All("T")},
 	} {
 		h.received[r.Group] = make(map[string]bool)
 		r.From, r.Handler = pocketmq.FromFirstOffset, h.handler(r.Group)
@@ -175,13 +176,13 @@ func (h *retentionHistory) check() {
 	}
 	time.Sleep(time.Minute)
 	for b := range c.Brokers() {
-		assert.Subset(t, contentAt(t, c, b.ID()), h.acked["T"], "member %d", b.ID())
+		assert.Subset(t, rig.ContentAt(t, c, b.ID()), h.acked["T"], "member %d", b.ID())
 		if len(dead) > 0 {
-			assert.Subset(t, bodiesOf(queueContentAt(t, c, queue(message.DLQTopic("pull"), "broker-a", 0), b.ID())), dead, "member %d", b.ID())
+			assert.Subset(t, rig.BodiesOf(rig.QueueContentAt(t, c, rig.Queue(message.DLQTopic("pull"), "broker-a", 0), b.ID())), dead, "member %d", b.ID())
 		}
 		assert.Less(t, b.Metrics().Store.LogBytes, int64(80<<10), "member %d keeps the noise", b.ID())
 	}
-	check(t, c)
+	rig.Check(t, c)
 }
 
 // checkProgress also lets the absent group return.
@@ -190,8 +191,8 @@ func (h *retentionHistory) checkProgress() {
 	if !h.keep {
 		require.NoError(h.t, h.c.Admin().UpdateTopic(h.t.Context(), "T", pocketmq.TopicUpdate{Retention: retention}))
 	}
-	absent := pocketmq.ConsumerConfig{Group: "absent", Subscriptions: all("T")}
-	progressPhase{c: h.c, readers: append(h.readers, absent), topic: "work", retention: retention}.run(h.t, h.rec)
+	absent := pocketmq.ConsumerConfig{Group: "absent", Subscriptions: rig.All("T")}
+	rig.ProgressPhase{Cluster: h.c, Readers: append(h.readers, absent), Topic: "work", Retention: retention}.Run(h.t, h.rec)
 }
 
 // In this history a member loses power with a checkpoint that is between copies and their sweep.

@@ -12,96 +12,97 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestExpiredMessagesBetweenKeptOnesAreReportedOnce(t *testing.T) {
 	keepers := map[string]pocketmq.ConsumerConfig{"POP": {Pop: true}, "lite": {LiteTopics: true}}
-	eachInBubble(t, keepers, func(t *testing.T, keeper pocketmq.ConsumerConfig) {
+	rig.EachInBubble(t, keepers, func(t *testing.T, keeper pocketmq.ConsumerConfig) {
 		const failingSize = 20_000
-		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+		r := rig.NewLimitedBroker(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: rig.Pair(0, pocketmq.BrokerConfig{}),
 			TopicMaxAge: map[string]time.Duration{"T": 20 * time.Second}, Subscriptions: map[string][]string{"stopped": {"T"}}})
 		if keeper.LiteTopics {
-			r.names = 1000
+			r.Names = 1000
 		}
-		keeper.Group, keeper.Subscriptions = "G", all("T")
+		keeper.Group, keeper.Subscriptions = "G", rig.All("T")
 		keeper.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			if len(m.Body) == failingSize && m.ReconsumeTimes == 0 {
-				return pocketmq.RetryIn(errTrial, 3*time.Minute)
+				return pocketmq.RetryIn(rig.ErrTrial, 3*time.Minute)
 			}
 			return nil
 		})
-		consumer(t, r.c, keeper)
+		rig.Consumer(t, r.Cluster, keeper)
 		for range 5 {
-			require.NoError(t, r.send(failingSize))
+			require.NoError(t, r.Send(failingSize))
 			for range 8 {
 				time.Sleep(3 * time.Second)
-				require.NoError(t, r.send(100_000))
+				require.NoError(t, r.Send(100_000))
 			}
 		}
 		time.Sleep(4 * time.Minute)
-		assert.Equal(t, map[string]int{"stopped": r.sent}, r.reportedLosses())
+		assert.Equal(t, map[string]int{"stopped": r.Sent}, reportedLosses(r))
 	})
 }
 
 // Until its binding, the group's losses are counted in the parent, where the retry delays the expiry.
 func TestABindingReportsWhatTheLiteTopicsHaveLost(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+	rig.Bubble(t, func(t *testing.T) {
+		r := rig.NewLimitedBroker(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: rig.Pair(0, pocketmq.BrokerConfig{}),
 			TopicMaxAge: map[string]time.Duration{"T": 5 * time.Second}, Subscriptions: map[string][]string{"G": {"T"}}})
-		r.names = 100
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("T"), LiteTopics: true,
+		r.Names = 100
+		rig.Consumer(t, r.Cluster, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: rig.All("T"), LiteTopics: true,
 			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 				if m.LiteTopic == "name0" && m.ReconsumeTimes == 0 {
-					return pocketmq.RetryIn(errTrial, 40*time.Second)
+					return pocketmq.RetryIn(rig.ErrTrial, 40*time.Second)
 				}
 				return nil
 			})})
 		for range 5 {
-			require.NoError(t, r.send(8500))
+			require.NoError(t, r.Send(8500))
 		}
 		time.Sleep(30 * time.Second)
-		_, handled := r.consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
+		_, handled := r.Consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
 		time.Sleep(time.Minute)
 		assert.EqualValues(t, 1, handled.Load())
-		assert.Equal(t, map[string]int{"G": r.sent - 1}, r.reportedLosses())
+		assert.Equal(t, map[string]int{"G": r.Sent - 1}, reportedLosses(r))
 	})
 }
 
 // The cleaner moves the popped messages in the parent, and the full broker deletes their empty lite topics.
 func TestABindingReportsTheMessagesOfDeletedLiteTopics(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newLimitRig(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: pair(0, pocketmq.BrokerConfig{}),
+	rig.Bubble(t, func(t *testing.T) {
+		r := rig.NewLimitedBroker(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Groups: rig.Pair(0, pocketmq.BrokerConfig{}),
 			TopicMaxAge: map[string]time.Duration{"T": 30 * time.Second}, Subscriptions: map[string][]string{"G": {"T"}}})
-		r.names = 1000
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("T"), Pop: true,
-			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Hour) })})
+		r.Names = 1000
+		rig.Consumer(t, r.Cluster, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: rig.All("T"), Pop: true,
+			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return pocketmq.RetryIn(rig.ErrTrial, time.Hour) })})
 		for range 4 {
-			_ = r.fill(40_000)
+			_ = r.Fill(40_000)
 			time.Sleep(time.Minute)
 		}
-		_, handled := r.consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
-		require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "later", "T"))
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "later", Subscriptions: all("T"), LiteTopics: true,
+		_, handled := r.Consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
+		require.NoError(t, r.Cluster.Admin().CreateSubscription(t.Context(), "later", "T"))
+		rig.Consumer(t, r.Cluster, pocketmq.ConsumerConfig{Group: "later", Subscriptions: rig.All("T"), LiteTopics: true,
 			Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error { return nil })})
 		time.Sleep(time.Minute)
 		assert.Zero(t, handled.Load())
-		assert.Equal(t, map[string]int{"G": r.sent}, r.reportedLosses())
+		assert.Equal(t, map[string]int{"G": r.Sent}, reportedLosses(r))
 	})
 }
 
 // reportedLosses sums up the UnconsumedDeleted events by group.
-func (r *limitRig) reportedLosses() map[string]int {
+func reportedLosses(r *rig.LimitedBroker) map[string]int {
 	reported := make(map[string]int)
-	for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&r.events) {
+	for _, e := range rig.EventsOf[pocketmq.UnconsumedDeleted](&r.Events) {
 		reported[e.Group] += int(e.Messages)
 	}
 	return reported
 }
 
 func TestContinuingLossesAreSummedUpInTheLog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var log logText
-		r := newRetentionRig(t, pocketmq.BrokerConfig{Retention: -1, RetentionBytes: 4 * smallFile}, func(cfg *pocketmq.ClusterConfig) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{Retention: -1, RetentionBytes: 4 * rig.SmallFile}, func(cfg *pocketmq.ClusterConfig) {
 			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			cfg.Subscriptions = map[string][]string{"stopped": {"T"}}
 		})
@@ -110,7 +111,7 @@ func TestContinuingLossesAreSummedUpInTheLog(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		require.NoError(t, r.c.Close())
-		require.Greater(t, len(eventsOf[pocketmq.UnconsumedDeleted](&r.events)), 10)
+		require.Greater(t, len(rig.EventsOf[pocketmq.UnconsumedDeleted](&r.events)), 10)
 
 		var logged int64
 		warnings := regexp.MustCompile(`retention deleted unconsumed .* messages=(\d+)`).FindAllStringSubmatch(log.text.String(), -1)

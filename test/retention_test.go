@@ -20,13 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
-)
-
-const (
-	shortRetention = time.Minute
-	// pastRetention is long enough for retention to delete and carry what is older.
-	pastRetention = shortRetention + 45*time.Second
-	smallFile     = 4 << 10
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // retentionRig is a cluster with small files, whose topics T and noise have one queue each.
@@ -34,21 +28,21 @@ type retentionRig struct {
 	t      *testing.T
 	c      *pocketmq.Cluster
 	p      *pocketmq.Producer
-	events eventLog
+	events rig.EventLog
 }
 
 func newRetentionRig(t *testing.T, broker pocketmq.BrokerConfig, change ...func(*pocketmq.ClusterConfig)) *retentionRig {
 	r := &retentionRig{t: t}
-	broker.CommitLogFileSize = smallFile
+	broker.CommitLogFileSize = rig.SmallFile
 	if broker.Retention == 0 {
-		broker.Retention = shortRetention
+		broker.Retention = rig.ShortRetention
 	}
-	cfg := pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "noise": 1}, Groups: pair(0, broker), OnEvent: r.events.add}
+	cfg := pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "noise": 1}, Groups: rig.Pair(0, broker), OnEvent: r.events.Add}
 	for _, f := range change {
 		f(&cfg)
 	}
-	r.c = run(t, cfg)
-	r.p = producer(t, r.c, pocketmq.ProducerConfig{Retries: -1})
+	r.c = rig.Run(t, cfg)
+	r.p = rig.Producer(t, r.c, pocketmq.ProducerConfig{Retries: -1})
 	return r
 }
 
@@ -76,19 +70,19 @@ func (r *retentionRig) noise(kib int) {
 
 // consume runs a consumer for two seconds and returns what it received.
 func (r *retentionRig) consume(cfg pocketmq.ConsumerConfig) []string {
-	var in inbox
+	var in rig.Inbox
 	if cfg.Subscriptions == nil {
-		cfg.Subscriptions = all("T")
+		cfg.Subscriptions = rig.All("T")
 	}
 	cfg.Concurrency = 1
 	if cfg.Handler == nil {
-		cfg.Handler = in.handler("c")
+		cfg.Handler = in.Handler("c")
 	}
-	c := consumer(r.t, r.c, cfg)
+	c := rig.Consumer(r.t, r.c, cfg)
 	time.Sleep(2 * time.Second)
 	synctest.Wait()
 	require.NoError(r.t, c.Close())
-	return in.bodies()
+	return in.Bodies()
 }
 
 func (r *retentionRig) logBytes() int64 {
@@ -98,7 +92,7 @@ func (r *retentionRig) logBytes() int64 {
 func (r *retentionRig) stored(topic string) int64 {
 	stats, err := r.c.Admin().TopicStats(r.t.Context(), topic)
 	require.NoError(r.t, err)
-	s := stats[queue(topic, "broker-a", 0)]
+	s := stats[rig.Queue(topic, "broker-a", 0)]
 	return s.MaxOffset - s.MinOffset
 }
 
@@ -106,7 +100,7 @@ func (r *retentionRig) stored(topic string) int64 {
 func (r *retentionRig) lost() map[string]int64 {
 	synctest.Wait()
 	sums := make(map[string]int64)
-	for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&r.events) {
+	for _, e := range rig.EventsOf[pocketmq.UnconsumedDeleted](&r.events) {
 		sums[e.Group+" "+e.Topic+" "+e.Reason] += e.Messages
 	}
 	return sums
@@ -117,25 +111,25 @@ func TestKeepUnconsumedKeepsTheBacklogOfAStoppedGroup(t *testing.T) {
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{
 		"pull": {Group: "g"}, "orderly": {Group: "g", Orderly: true}, "pop": {Group: "g", Pop: true},
 	} {
-		for rule, broker := range map[string]pocketmq.BrokerConfig{"age": {}, "size": {Retention: -1, RetentionBytes: 4 * smallFile}} {
+		for rule, broker := range map[string]pocketmq.BrokerConfig{"age": {}, "size": {Retention: -1, RetentionBytes: 4 * rig.SmallFile}} {
 			t.Run(name+" "+rule, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				rig.Bubble(t, func(t *testing.T) {
 					broker.KeepUnconsumed = true
 					r := newRetentionRig(t, broker)
 					r.send("T", 100, 103, 20)
-					time.Sleep(pastRetention) // the queue no longer starts at 0
-					r.consume(cfg)            // it subscribes, and has nothing to commit
+					time.Sleep(rig.PastRetention) // the queue no longer starts at 0
+					r.consume(cfg)                // it subscribes, and has nothing to commit
 					r.send("T", 0, 10, 10)
-					time.Sleep(pastRetention)
+					time.Sleep(rig.PastRetention)
 					r.noise(50)
-					time.Sleep(pastRetention)
-					assert.Less(t, r.logBytes(), int64(8*smallFile), "the backlog keeps no later traffic")
+					time.Sleep(rig.PastRetention)
+					assert.Less(t, r.logBytes(), int64(8*rig.SmallFile), "the backlog keeps no later traffic")
 					assert.Equal(t, []pocketmq.KeptMessages{{Group: "g", Topic: "T", Messages: 10}}, r.c.Master("broker-a").Status().Kept)
-					check(t, r.c)
+					rig.Check(t, r.c)
 
-					assert.ElementsMatch(t, numbers(10), r.consume(cfg))
+					assert.ElementsMatch(t, rig.Numbers(10), r.consume(cfg))
 					r.noise(50)
-					time.Sleep(2 * pastRetention)
+					time.Sleep(2 * rig.PastRetention)
 					assert.Zero(t, r.stored("T"), "consumed messages are deleted")
 					assert.Empty(t, r.c.Master("broker-a").Status().Kept)
 					assert.Empty(t, r.lost())
@@ -146,7 +140,7 @@ func TestKeepUnconsumedKeepsTheBacklogOfAStoppedGroup(t *testing.T) {
 }
 
 func TestACarriedMessageKeepsItsIdentity(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true}, inDir(t))
 		ctx, admin, began := t.Context(), r.c.Admin(), time.Now()
 		r.consume(pocketmq.ConsumerConfig{Group: "g"})
@@ -155,7 +149,7 @@ func TestACarriedMessageKeepsItsIdentity(t *testing.T) {
 		sent, at := r.send("T", 1, 2, 10)[0], time.Now()
 		for range 2 {
 			r.noise(20)
-			time.Sleep(pastRetention)
+			time.Sleep(rig.PastRetention)
 		}
 		format, err := os.ReadFile(filepath.Join(r.c.Master("broker-a").Dir(), "FORMAT"))
 		require.NoError(t, err)
@@ -182,20 +176,20 @@ func TestACarriedMessageKeepsItsIdentity(t *testing.T) {
 			for _, m := range found {
 				assert.Equal(t, []any{"1", int64(1), sent.MsgID, at.UnixMilli()}, []any{string(m.Body), m.QueueOffset, m.MsgID, m.StoreTime.UnixMilli()})
 			}
-			check(t, r.c)
+			rig.Check(t, r.c)
 		}
 		require.NoError(t, admin.DeleteGroup(ctx, "g"))
-		time.Sleep(pastRetention)
+		time.Sleep(rig.PastRetention)
 		assert.Zero(t, r.stored("T"), "deleting the group releases its backlog")
-		assert.Less(t, r.logBytes(), int64(smallFile))
+		assert.Less(t, r.logBytes(), int64(rig.SmallFile))
 	})
 }
 
 func TestKeepUnconsumedKeepsDeadLettersRetriesAndLightQueues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true})
 		ctx, admin, light, dlq := t.Context(), r.c.Admin(), message.LightQueue("l"), message.DLQTopic("g")
-		lightReader := pocketmq.ConsumerConfig{Group: "l", Subscriptions: all(light), LightParent: "noise", From: pocketmq.FromFirstOffset}
+		lightReader := pocketmq.ConsumerConfig{Group: "l", Subscriptions: rig.All(light), LightParent: "noise", From: pocketmq.FromFirstOffset}
 		r.consume(lightReader)
 		_, err := r.p.Send(ctx, &pocketmq.Message{Topic: "noise", LightQueues: []string{message.LightQueue("other"), light}, Body: []byte("light")})
 		require.NoError(t, err)
@@ -208,13 +202,13 @@ func TestKeepUnconsumedKeepsDeadLettersRetriesAndLightQueues(t *testing.T) {
 		}})
 		for range 3 {
 			r.noise(30)
-			time.Sleep(pastRetention)
+			time.Sleep(rig.PastRetention)
 		}
-		assert.Less(t, r.logBytes(), int64(2*smallFile))
+		assert.Less(t, r.logBytes(), int64(2*rig.SmallFile))
 		assert.Equal(t, []pocketmq.KeptMessages{
 			{Group: "g", Topic: dlq, Messages: 1}, {Group: "g", Topic: message.RetryTopic("g"), Messages: 1}, {Group: "l", Topic: light, Messages: 1},
 		}, r.c.Master("broker-a").Status().Kept)
-		check(t, r.c)
+		rig.Check(t, r.c)
 		assert.Equal(t, []string{"light"}, r.consume(lightReader))
 
 		dead, err := admin.MessagesByTime(ctx, dlq, time.Time{}, time.Now(), 10)
@@ -222,8 +216,8 @@ func TestKeepUnconsumedKeepsDeadLettersRetriesAndLightQueues(t *testing.T) {
 		require.Len(t, dead, 1)
 		require.NoError(t, admin.ResendDeadLetter(ctx, dead[0]))
 		require.NoError(t, admin.DeleteTopic(ctx, dlq))
-		time.Sleep(pastRetention)
-		assert.ElementsMatch(t, numbers(2), r.consume(pocketmq.ConsumerConfig{Group: "g"}))
+		time.Sleep(rig.PastRetention)
+		assert.ElementsMatch(t, rig.Numbers(2), r.consume(pocketmq.ConsumerConfig{Group: "g"}))
 		assert.Empty(t, r.c.Master("broker-a").Status().Kept)
 		assert.Empty(t, r.lost())
 	})
@@ -236,16 +230,16 @@ func TestAPoppedMessageOutlivesItsFile(t *testing.T) {
 		"topic retention": {Topics: map[string]int{"T": 1}, TopicRetention: map[string]time.Duration{"T": 10 * time.Second}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newRetentionRig(t, broker)
-				c, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+				c, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset})
 				require.NoError(t, err)
 				r.send("T", 0, 1, 0)
-				_, err = c.Receive(t.Context(), 1, 2*pastRetention)
+				_, err = c.Receive(t.Context(), 1, 2*rig.PastRetention)
 				require.NoError(t, err)
 				r.noise(50)
-				time.Sleep(2*pastRetention + time.Second)
-				assert.Less(t, r.logBytes(), int64(2*smallFile), "an invisible message keeps no later traffic")
+				time.Sleep(2*rig.PastRetention + time.Second)
+				assert.Less(t, r.logBytes(), int64(2*rig.SmallFile), "an invisible message keeps no later traffic")
 				again, err := c.Receive(t.Context(), 1, time.Minute)
 				require.NoError(t, err)
 				require.Len(t, again, 1)
@@ -258,15 +252,15 @@ func TestAPoppedMessageOutlivesItsFile(t *testing.T) {
 }
 
 func TestCompactionSparesUnconsumedValues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true, CompactedTopics: map[string]int{"C": 1}})
-		reader := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("C")}
+		reader := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("C")}
 		r.consume(reader)
 		for range 3 {
 			r.send("C", 0, 1, 10)
 		}
-		time.Sleep(pastRetention)
-		assert.Less(t, r.logBytes(), int64(2*smallFile))
+		time.Sleep(rig.PastRetention)
+		assert.Less(t, r.logBytes(), int64(2*rig.SmallFile))
 		assert.Len(t, r.consume(reader), 3)
 		require.NoError(t, r.c.Admin().Compact(t.Context(), "C"))
 		assert.EqualValues(t, 1, r.stored("C"))
@@ -278,7 +272,7 @@ func TestAFullDiskRefusesSendsInsteadOfDeletingUnconsumedMessages(t *testing.T) 
 	for _, i := range testenv.Size([]int{0, 1}, []int{0, 1, 2, 3, 4, 5}) {
 		pop, slaves := i%2 == 1, i/2
 		t.Run(fmt.Sprintf("pop %t, %d slaves", pop, slaves), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				const disk, minFree = 1100 << 10, 256 << 10
 				var least atomic.Int64
 				least.Store(disk)
@@ -353,7 +347,7 @@ func TestADiskThatOthersHaveFilledIsFreedAroundWhatIsKept(t *testing.T) {
 	t.Parallel()
 	for name, free := range map[string]int64{"reserve left": 900 << 10, "reserve gone": 100 << 10} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				var now atomic.Int64
 				now.Store(1 << 40)
 				r := newRetentionRig(t, pocketmq.BrokerConfig{
@@ -362,9 +356,9 @@ func TestADiskThatOthersHaveFilledIsFreedAroundWhatIsKept(t *testing.T) {
 				r.consume(pocketmq.ConsumerConfig{Group: "g"})
 				r.send("T", 0, 3, 20)
 				now.Store(free)
-				time.Sleep(pastRetention)
-				assert.Less(t, r.logBytes(), int64(2*smallFile))
-				assert.Equal(t, numbers(3), contentAt(t, r.c, 0))
+				time.Sleep(rig.PastRetention)
+				assert.Less(t, r.logBytes(), int64(2*rig.SmallFile))
+				assert.Equal(t, rig.Numbers(3), rig.ContentAt(t, r.c, 0))
 				if name == "reserve left" {
 					require.NoError(t, r.c.Admin().DeleteGroup(t.Context(), "g"))
 					require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), "T"))
@@ -375,7 +369,7 @@ func TestADiskThatOthersHaveFilledIsFreedAroundWhatIsKept(t *testing.T) {
 }
 
 func TestALogOfNothingButKeptMessagesIsNotCopiedAgainAndAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var free atomic.Int64
 		free.Store(1 << 40)
 		r := newRetentionRig(t, pocketmq.BrokerConfig{
@@ -383,55 +377,55 @@ func TestALogOfNothingButKeptMessagesIsNotCopiedAgainAndAgain(t *testing.T) {
 		}, inDir(t))
 		r.consume(pocketmq.ConsumerConfig{Group: "g"})
 		r.send("T", 0, 100, 1)
-		free.Store(4<<20 - smallFile) // it stays tight whatever is deleted
-		time.Sleep(3 * pastRetention)
+		free.Store(4<<20 - rig.SmallFile) // it stays tight whatever is deleted
+		time.Sleep(3 * rig.PastRetention)
 		written := r.c.Master("broker-a").Status().WrittenPosition
-		time.Sleep(3 * pastRetention)
+		time.Sleep(3 * rig.PastRetention)
 		assert.Equal(t, written, r.c.Master("broker-a").Status().WrittenPosition)
-		assert.ElementsMatch(t, numbers(100), r.consume(pocketmq.ConsumerConfig{Group: "g"}))
+		assert.ElementsMatch(t, rig.Numbers(100), r.consume(pocketmq.ConsumerConfig{Group: "g"}))
 	})
 }
 
 func TestAnOffsetResetKeepsMessagesAgainOnEveryMember(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true, Failover: true, Replication: pocketmq.SyncReplication},
 			func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 2 })
 		r.send("T", 0, 5, 10)
 		require.Len(t, r.consume(pocketmq.ConsumerConfig{Group: "g"}), 5)
-		require.NoError(t, r.c.Admin().SetOffset(t.Context(), "g", queue("T", "broker-a", 0), 2))
-		time.Sleep(2 * pastRetention)
+		require.NoError(t, r.c.Admin().SetOffset(t.Context(), "g", rig.Queue("T", "broker-a", 0), 2))
+		time.Sleep(2 * rig.PastRetention)
 		require.NoError(t, r.c.Kill("broker-a", r.c.Master("broker-a").ID()))
-		time.Sleep(pastRetention)
-		assert.Less(t, r.logBytes(), int64(2*smallFile))
-		assert.Equal(t, numbers(5)[2:], r.consume(pocketmq.ConsumerConfig{Group: "g"}))
+		time.Sleep(rig.PastRetention)
+		assert.Less(t, r.logBytes(), int64(2*rig.SmallFile))
+		assert.Equal(t, rig.Numbers(5)[2:], r.consume(pocketmq.ConsumerConfig{Group: "g"}))
 	})
 }
 
 func TestATopicHasItsOwnRetention(t *testing.T) {
 	t.Parallel()
 	t.Run("shorter", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			r := newRetentionRig(t, pocketmq.BrokerConfig{Retention: 10 * time.Minute}, func(cfg *pocketmq.ClusterConfig) {
-				cfg.TopicRetention = map[string]time.Duration{"noise": shortRetention}
+				cfg.TopicRetention = map[string]time.Duration{"noise": rig.ShortRetention}
 			})
-			r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("noise")})
+			r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("noise")})
 			r.send("T", 0, 5, 20)
-			time.Sleep(shortRetention - time.Second)
+			time.Sleep(rig.ShortRetention - time.Second)
 			assert.EqualValues(t, 100, r.stored("noise"))
 			r.noise(1)
 			time.Sleep(30 * time.Second)
 			assert.EqualValues(t, 1, r.stored("noise"))
 			assert.Equal(t, map[string]int64{"g noise age": 100}, r.lost())
-			assert.Less(t, r.logBytes(), int64(3*smallFile), "its space is free")
+			assert.Less(t, r.logBytes(), int64(3*rig.SmallFile), "its space is free")
 			time.Sleep(8 * time.Minute)
-			assert.Equal(t, numbers(5), contentAt(t, r.c, 0))
-			check(t, r.c)
+			assert.Equal(t, rig.Numbers(5), rig.ContentAt(t, r.c, 0))
+			rig.Check(t, r.c)
 			time.Sleep(time.Minute)
 			assert.Zero(t, r.stored("T"), "a copy expires by the age of its message")
 		})
 	})
 	t.Run("longer", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t))
 			set := func(d time.Duration) {
 				require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: d}))
@@ -443,9 +437,9 @@ func TestATopicHasItsOwnRetention(t *testing.T) {
 			r.send("T", 1, 2, 20)
 			require.NoError(t, r.c.Kill("broker-a", 0))
 			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
-			time.Sleep(pastRetention)
-			assert.Equal(t, numbers(2), contentAt(t, r.c, 0))
-			assert.Less(t, r.logBytes(), int64(2*smallFile))
+			time.Sleep(rig.PastRetention)
+			assert.Equal(t, rig.Numbers(2), rig.ContentAt(t, r.c, 0))
+			assert.Less(t, r.logBytes(), int64(2*rig.SmallFile))
 			time.Sleep(time.Minute)
 			assert.EqualValues(t, 1, r.stored("T"))
 			set(-1)
@@ -457,21 +451,21 @@ func TestATopicHasItsOwnRetention(t *testing.T) {
 		})
 	})
 	t.Run("the size limit still applies", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			r := newRetentionRig(t, pocketmq.BrokerConfig{RetentionBytes: 10 * smallFile}, func(cfg *pocketmq.ClusterConfig) {
+		rig.Bubble(t, func(t *testing.T) {
+			r := newRetentionRig(t, pocketmq.BrokerConfig{RetentionBytes: 10 * rig.SmallFile}, func(cfg *pocketmq.ClusterConfig) {
 				cfg.TopicRetention = map[string]time.Duration{"noise": -1}
 			})
 			r.noise(25)
-			time.Sleep(pastRetention)
+			time.Sleep(rig.PastRetention)
 			assert.EqualValues(t, 25, r.stored("noise"))
 			r.noise(25)
-			time.Sleep(pastRetention)
-			assert.LessOrEqual(t, r.logBytes(), int64(10*smallFile))
+			time.Sleep(rig.PastRetention)
+			assert.LessOrEqual(t, r.logBytes(), int64(10*rig.SmallFile))
 			assert.Greater(t, r.stored("noise"), int64(25))
 		})
 	})
 	t.Run("refused", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
+		rig.Bubble(t, func(t *testing.T) {
 			admin := newRetentionRig(t, pocketmq.BrokerConfig{}).c.Admin()
 			for _, d := range []time.Duration{-time.Hour, 72, 1 << 62} {
 				assert.ErrorIs(t, admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", Retention: d}), pocketmq.ErrInvalidConfig)
@@ -485,15 +479,15 @@ func TestATopicHasItsOwnRetention(t *testing.T) {
 
 func TestDeletingUnconsumedMessagesIsReported(t *testing.T) {
 	t.Parallel()
-	for reason, broker := range map[string]pocketmq.BrokerConfig{"age": {}, "size": {Retention: -1, RetentionBytes: 4 * smallFile}} {
+	for reason, broker := range map[string]pocketmq.BrokerConfig{"age": {}, "size": {Retention: -1, RetentionBytes: 4 * rig.SmallFile}} {
 		t.Run(reason, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newRetentionRig(t, broker)
 				r.send("T", 0, 3, 0)
 				r.consume(pocketmq.ConsumerConfig{Group: "slow", From: pocketmq.FromFirstOffset})
 				r.send("T", 3, 10, 0)
 				r.consume(pocketmq.ConsumerConfig{Group: "done", From: pocketmq.FromFirstOffset})
-				c, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "pop", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+				c, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "pop", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset})
 				require.NoError(t, err)
 				popped, err := c.Receive(t.Context(), 6, 10*time.Second)
 				require.NoError(t, err)
@@ -501,7 +495,7 @@ func TestDeletingUnconsumedMessagesIsReported(t *testing.T) {
 				require.NoError(t, c.Close())
 				time.Sleep(70 * time.Second) // until then the two unacknowledged messages would be moved
 				r.noise(40)
-				time.Sleep(2 * pastRetention)
+				time.Sleep(2 * rig.PastRetention)
 				assert.Equal(t, map[string]int64{"slow T " + reason: 7, "pop T " + reason: 6}, r.lost())
 				counted := make(map[string]int64)
 				for _, g := range r.c.Master("broker-a").Metrics().Groups {
@@ -514,24 +508,24 @@ func TestDeletingUnconsumedMessagesIsReported(t *testing.T) {
 }
 
 func TestOperatorsSeeWhatIsKept(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true, Topics: map[string]int{"ns%T": 1}})
 		r.consume(pocketmq.ConsumerConfig{Group: "g", Namespace: "ns"})
 		r.consume(pocketmq.ConsumerConfig{Group: "everyone", Model: pocketmq.Broadcasting})
 		r.send("ns%T", 0, 2, 10)
 		r.send("T", 0, 2, 10)
-		time.Sleep(pastRetention)
+		time.Sleep(rig.PastRetention)
 		assert.Zero(t, r.stored("T"), "a stopped broadcasting group keeps nothing")
-		info, err := protocol.Call(t.Context(), dial(t, r.c, "broker-a").(protocol.Handler), &protocol.GetRuntimeInfoRequest{})
+		info, err := protocol.Call(t.Context(), rig.Dial(t, r.c, "broker-a").(protocol.Handler), &protocol.GetRuntimeInfoRequest{})
 		require.NoError(t, err)
 		assert.Equal(t, "2 of topic ns%T for group ns%g", info.Values["keptUnconsumed"])
 	})
 }
 
 func TestOneUnfinishedPoppedMessageKeepsNoLaterOnesOfItsQueue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
-		ctx, noise := t.Context(), all("noise")
+		ctx, noise := t.Context(), rig.All("noise")
 		r.consume(pocketmq.ConsumerConfig{Group: "pull", Subscriptions: noise})
 		slow, err := r.c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: noise, From: pocketmq.FromFirstOffset})
 		require.NoError(t, err)
@@ -541,15 +535,15 @@ func TestOneUnfinishedPoppedMessageKeepsNoLaterOnesOfItsQueue(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: noise, Pop: true}), 30)
 			require.Len(t, r.consume(pocketmq.ConsumerConfig{Group: "pull", Subscriptions: noise}), 31)
-			time.Sleep(pastRetention)
+			time.Sleep(rig.PastRetention)
 		}
 		r.send("noise", 3, 4, 0)
 		require.Len(t, r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: noise, Pop: true}), 1)
-		time.Sleep(2 * pastRetention)
+		time.Sleep(2 * rig.PastRetention)
 		for b := range r.c.Brokers() {
-			assert.Less(t, b.Metrics().Store.LogBytes, int64(3*smallFile))
+			assert.Less(t, b.Metrics().Store.LogBytes, int64(3*rig.SmallFile))
 		}
-		check(t, r.c)
+		rig.Check(t, r.c)
 
 		require.NoError(t, r.c.Kill("broker-a", 0))
 		require.NoError(t, os.Remove(filepath.Join(r.c.Broker("broker-a", 0).Dir(), "checkpoint")))
@@ -572,7 +566,7 @@ func TestKeptMessagesCanBeGivenUpOnAFullDisk(t *testing.T) {
 	} {
 		for slaves := range 2 {
 			t.Run(fmt.Sprint(name, "/", slaves), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				rig.Bubble(t, func(t *testing.T) {
 					const minFree = 1 << 20
 					var free atomic.Int64
 					free.Store(1 << 30)
@@ -581,7 +575,7 @@ func TestKeptMessagesCanBeGivenUpOnAFullDisk(t *testing.T) {
 						broker.Failover, broker.Replication = true, pocketmq.SyncReplication
 					}
 					r := newRetentionRig(t, broker, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 2 * slaves })
-					popper, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+					popper, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset})
 					require.NoError(t, err)
 					r.send("T", 0, 10, 2)
 					popped, err := popper.Receive(t.Context(), 2, time.Hour)
@@ -592,9 +586,9 @@ func TestKeptMessagesCanBeGivenUpOnAFullDisk(t *testing.T) {
 					require.NoError(t, popper.Ack(t.Context(), popped[0]))
 					require.NoError(t, popper.Close())
 					require.NoError(t, giveUp(t.Context(), r.c.Admin()))
-					time.Sleep(2 * pastRetention)
+					time.Sleep(2 * rig.PastRetention)
 					assert.Empty(t, r.c.Master("broker-a").Status().Kept)
-					assert.Less(t, r.logBytes(), int64(smallFile))
+					assert.Less(t, r.logBytes(), int64(rig.SmallFile))
 				})
 			})
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // Our clients at servers that behave like RocketMQ's. interop/java runs the real ones.
@@ -40,7 +41,7 @@ func imitate(t *testing.T, version int32, cfg pocketmq.ClusterConfig, intercept 
 	n := &imitation{Network: pipenet.New(), version: version, intercept: intercept}
 	t.Cleanup(n.relays.Wait)
 	cfg.Transport = remoting.NewTransport("127.0.0.1", n.Network)
-	n.cluster = run(t, cfg)
+	n.cluster = rig.Run(t, cfg)
 	return n
 }
 
@@ -86,7 +87,7 @@ func (n *imitation) Dial(ctx context.Context, addr string) (net.Conn, error) {
 func (n *imitation) transport() pocketmq.Transport { return remoting.NewTransport("127.0.0.1", n) }
 
 func (n *imitation) admin(t *testing.T) *pocketmq.Admin {
-	return startAdmin(t, pocketmq.AdminConfig{NameServers: n.cluster.NameServerAddrs(), Transport: n.transport()})
+	return rig.StartAdmin(t, pocketmq.AdminConfig{NameServers: n.cluster.NameServerAddrs(), Transport: n.transport()})
 }
 
 func (n *imitation) producer(t *testing.T) *pocketmq.Producer {
@@ -105,7 +106,7 @@ func likeRocketMQ4(req *remoting.Frame) *remoting.Frame {
 	case protocol.CodeResetOffset:
 		req.Ext = slices.DeleteFunc(req.Ext, func(e remoting.Field) bool { return e.Name == "queueId" || e.Name == "offset" })
 	case protocol.CodeSearchOffset: // the nearest message may be an earlier one
-		req.Ext = append(slices.DeleteFunc(req.Ext, func(e remoting.Field) bool { return e.Name == "boundaryType" }), ext("boundaryType", "UPPER")...)
+		req.Ext = append(slices.DeleteFunc(req.Ext, func(e remoting.Field) bool { return e.Name == "boundaryType" }), rig.Fields("boundaryType", "UPPER")...)
 	case protocol.CodeQueryConsumerOffset:
 		req.Ext = slices.DeleteFunc(req.Ext, func(e remoting.Field) bool { return e.Name == "setZeroIfNotFound" })
 	}
@@ -124,7 +125,7 @@ func TestAStalledRocketMQBrokerGetsASendOnce(t *testing.T) {
 		"two brokers":    {abc[:2], "", 2}, // the first retry is worth a copy
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				n := imitate(t, rocketMQ5, pocketmq.ClusterConfig{Groups: groups(tc.brokers...), Topics: map[string]int{"T": 1}}, nil)
 				n.cluster.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 1500 * time.Millisecond})
 				m := keyed("T", "x", "k")
@@ -139,9 +140,9 @@ func TestAStalledRocketMQBrokerGetsASendOnce(t *testing.T) {
 }
 
 func TestSendsRefusedByRocketMQGoToAnotherBroker(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for _, code := range []protocol.Code{protocol.GoAway, protocol.NoBuyerID, protocol.NotInCurrentUnit} {
 			fault := c.Inject(pocketmq.Fault{Node: "broker-a/0", Code: protocol.CodeSendMessage, Err: protocol.Errorf(code, "refused")})
 			assert.Equal(t, map[string]int{"broker-b": 4}, brokersOf(t, p, 4), code)
@@ -152,7 +153,7 @@ func TestSendsRefusedByRocketMQGoToAnotherBroker(t *testing.T) {
 }
 
 func TestRequestsAreRepeatedAfterGoAway(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
 		for _, code := range []protocol.Code{protocol.CodeSendMessage, protocol.CodeEndTransaction, protocol.CodeCreateTopic} {
 			l.Inject(pocketmq.Fault{Code: code, Times: 4, Err: protocol.Errorf(protocol.GoAway, "please go away")})
@@ -164,21 +165,21 @@ func TestRequestsAreRepeatedAfterGoAway(t *testing.T) {
 }
 
 func TestAThrottledPullIsRepeatedSoon(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		sendEach(t, producer(t, c, pocketmq.ProducerConfig{}), 1, 0, queue("T", "broker-a", 0))
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		sendEach(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 1, 0, rig.Queue("T", "broker-a", 0))
 		c.Inject(pocketmq.Fault{Code: protocol.CodePullMessage, Topic: "T", Times: 3, Err: protocol.Errorf(protocol.FlowControl, "slow down")})
-		var got inbox
+		var got rig.Inbox
 		begin := time.Now()
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: got.handler("")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: got.Handler("")})
 		time.Sleep(time.Minute)
-		require.Len(t, got.arrivals(), 1)
-		assert.Equal(t, 60*time.Millisecond, got.arrivals()[0].at.Sub(begin))
+		require.Len(t, got.Arrivals(), 1)
+		assert.Equal(t, 60*time.Millisecond, got.Arrivals()[0].At.Sub(begin))
 	})
 }
 
 func TestATimerIsNotSentToRocketMQ4(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		n := imitate(t, rocketMQ4, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, likeRocketMQ4)
 		sends := n.cluster.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: time.Millisecond})
 		p := n.producer(t)
@@ -194,22 +195,22 @@ func TestATimerIsNotSentToRocketMQ4(t *testing.T) {
 }
 
 func TestSetOffsetAtRocketMQ4MovesOneQueueOrNone(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		n := imitate(t, rocketMQ4, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}}, likeRocketMQ4)
-		ctx, admin, q0, q1 := t.Context(), n.admin(t), queue("T", "broker-a", 0), queue("T", "broker-a", 1)
+		ctx, admin, q0, q1 := t.Context(), n.admin(t), rig.Queue("T", "broker-a", 0), rig.Queue("T", "broker-a", 1)
 		offsets := func() map[pocketmq.MessageQueue]int64 {
 			all, err := n.cluster.Admin().Offsets(ctx, "G", "T")
 			require.NoError(t, err)
 			return all
 		}
-		sendEach(t, producer(t, n.cluster, pocketmq.ProducerConfig{}), 8, 0, q0, q1)
+		sendEach(t, rig.Producer(t, n.cluster, pocketmq.ProducerConfig{}), 8, 0, q0, q1)
 		require.NoError(t, n.cluster.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}))
 		require.NoError(t, admin.SetOffset(ctx, "G", q0, 2))
 		assert.ErrorIs(t, admin.SetOffset(ctx, "G", q0, 99), pocketmq.ErrOffsetOutOfRange)
-		assert.ErrorIs(t, admin.SetOffset(ctx, "G", queue("T", "broker-a", 2), 0), pocketmq.ErrInvalidConfig)
+		assert.ErrorIs(t, admin.SetOffset(ctx, "G", rig.Queue("T", "broker-a", 2), 0), pocketmq.ErrInvalidConfig)
 		assert.Equal(t, map[pocketmq.MessageQueue]int64{q0: 2}, offsets())
 
-		consumer(t, n.cluster, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: new(inbox).handler("")})
+		rig.Consumer(t, n.cluster, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler("")})
 		time.Sleep(time.Minute)
 		resets := n.cluster.Inject(pocketmq.Fault{Code: protocol.CodeResetOffset, Delay: time.Millisecond})
 		assert.ErrorIs(t, admin.SetOffset(ctx, "G", q0, 1), pocketmq.ErrNotSupported)
@@ -218,11 +219,11 @@ func TestSetOffsetAtRocketMQ4MovesOneQueueOrNone(t *testing.T) {
 }
 
 func TestAStoppedGroupIsResetAtRocketMQ4(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		n := imitate(t, rocketMQ4, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, likeRocketMQ4)
 		n.cluster.Inject(pocketmq.Fault{Code: protocol.CodeResetOffset, Err: protocol.Errorf(protocol.ConsumerNotOnline, "not online")})
-		admin, q := n.admin(t), queue("T", "broker-a", 0)
-		_, at := sendEach(t, producer(t, n.cluster, pocketmq.ProducerConfig{}), 4, time.Second, q)
+		admin, q := n.admin(t), rig.Queue("T", "broker-a", 0)
+		_, at := sendEach(t, rig.Producer(t, n.cluster, pocketmq.ProducerConfig{}), 4, time.Second, q)
 		require.NoError(t, n.cluster.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}))
 		moved, err := admin.ResetOffsets(t.Context(), "G", "T", at[2].Add(-time.Millisecond))
 		require.NoError(t, err)
@@ -234,42 +235,42 @@ func TestAStoppedGroupIsResetAtRocketMQ4(t *testing.T) {
 }
 
 func TestFromTimeAtRocketMQ4DistinguishesNoCommitFromZero(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		n := imitate(t, rocketMQ4, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}}, likeRocketMQ4)
-		committed, fresh := queue("T", "broker-a", 0), queue("U", "broker-a", 0)
-		p := producer(t, n.cluster, pocketmq.ProducerConfig{})
+		committed, fresh := rig.Queue("T", "broker-a", 0), rig.Queue("U", "broker-a", 0)
+		p := rig.Producer(t, n.cluster, pocketmq.ProducerConfig{})
 		for _, q := range []pocketmq.MessageQueue{committed, fresh} {
-			_, err := p.SendTo(t.Context(), q, text(q.Topic, "%s", q.Topic))
+			_, err := p.SendTo(t.Context(), q, rig.Text(q.Topic, "%s", q.Topic))
 			require.NoError(t, err)
 		}
 		require.NoError(t, n.cluster.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}))
 		require.NoError(t, n.admin(t).SetOffset(t.Context(), "G", committed, 0))
 		time.Sleep(time.Second)
-		var got inbox
+		var got rig.Inbox
 		co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-			Group: "G", Subscriptions: all("T", "U"), From: pocketmq.FromTime(time.Now()), Handler: got.handler(""),
+			Group: "G", Subscriptions: rig.All("T", "U"), From: pocketmq.FromTime(time.Now()), Handler: got.Handler(""),
 			NameServers: n.cluster.NameServerAddrs(), Transport: n.transport(),
 		})
 		require.NoError(t, err)
 		require.NoError(t, co.Start(t.Context()))
 		time.Sleep(time.Second)
 		assert.NoError(t, co.Close())
-		assert.Equal(t, []string{"T"}, got.bodies())
+		assert.Equal(t, []string{"T"}, got.Bodies())
 	})
 }
 
 func TestOffsetsOfAllTopicsAreClonedAtRocketMQ(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		n := imitate(t, rocketMQ5, pocketmq.ClusterConfig{Topics: map[string]int{"A": 1, "B": 1}}, func(req *remoting.Frame) *remoting.Frame {
-			if protocol.Code(req.Code) == protocol.CodeCloneGroupOffset && get(req, "topic") == "" {
+			if protocol.Code(req.Code) == protocol.CodeCloneGroupOffset && rig.FieldOf(req, "topic") == "" {
 				return &remoting.Frame{} // and copies nothing
 			}
 			return nil
 		})
-		admin, queues := n.admin(t), []pocketmq.MessageQueue{queue("A", "broker-a", 0), queue("B", "broker-a", 0)}
+		admin, queues := n.admin(t), []pocketmq.MessageQueue{rig.Queue("A", "broker-a", 0), rig.Queue("B", "broker-a", 0)}
 		require.NoError(t, admin.CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}))
 		for _, q := range queues {
-			sendEach(t, producer(t, n.cluster, pocketmq.ProducerConfig{}), 2, 0, q)
+			sendEach(t, rig.Producer(t, n.cluster, pocketmq.ProducerConfig{}), 2, 0, q)
 			require.NoError(t, admin.SetOffset(t.Context(), "G", q, 1))
 		}
 		require.NoError(t, admin.CloneOffsets(t.Context(), "G", "H", ""))
@@ -280,7 +281,7 @@ func TestOffsetsOfAllTopicsAreClonedAtRocketMQ(t *testing.T) {
 }
 
 func TestAnOrderThatTheNameServerIgnoresIsAnError(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		n := imitate(t, rocketMQ5, pocketmq.ClusterConfig{}, func(req *remoting.Frame) *remoting.Frame {
 			if protocol.Code(req.Code) == protocol.CodePutKVConfig {
 				return &remoting.Frame{} // and the routes stay as they are
@@ -295,7 +296,7 @@ func TestAnOrderThatTheNameServerIgnoresIsAnError(t *testing.T) {
 
 // RocketMQ would register the consumer again, and leave its queues unread for two minutes.
 func TestNoHeartbeatIsInFlightWhenAConsumerLeavesRocketMQ(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var mu sync.Mutex // guards last
 		last := make(map[protocol.Code]time.Time)
 		n := imitate(t, rocketMQ5, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(req *remoting.Frame) *remoting.Frame {
@@ -305,7 +306,7 @@ func TestNoHeartbeatIsInFlightWhenAConsumerLeavesRocketMQ(t *testing.T) {
 			return nil
 		})
 		co, err := pocketmq.NewConsumer(pocketmq.ConsumerConfig{
-			Group: "G", Subscriptions: all("T"), Handler: new(inbox).handler(""), NameServers: n.cluster.NameServerAddrs(), Transport: n.transport(),
+			Group: "G", Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler(""), NameServers: n.cluster.NameServerAddrs(), Transport: n.transport(),
 		})
 		require.NoError(t, err)
 		require.NoError(t, co.Start(t.Context()))

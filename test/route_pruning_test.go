@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestATopicThatOneBrokerHasDeletedLeavesItsRoute(t *testing.T) {
@@ -20,8 +21,8 @@ func TestATopicThatOneBrokerHasDeletedLeavesItsRoute(t *testing.T) {
 		"strict":  {strict: true, want: []string{"broker-a", "broker-b"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{
 					Strict: tc.strict, Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}, Topics: map[string]int{"gone": 1, "kept": 1},
 				})
 				routed := func(topic string) (brokers []string) {
@@ -32,7 +33,7 @@ func TestATopicThatOneBrokerHasDeletedLeavesItsRoute(t *testing.T) {
 					}
 					return brokers
 				}
-				_, err := dial(t, c, "broker-a").DeleteTopic(t.Context(), &protocol.DeleteTopicRequest{Topic: "gone"})
+				_, err := rig.Dial(t, c, "broker-a").DeleteTopic(t.Context(), &protocol.DeleteTopicRequest{Topic: "gone"})
 				require.NoError(t, err)
 				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "new"}))
 				assert.Equal(t, []string{"broker-a", "broker-b"}, routed("kept"), "a registration of changes removes nothing")

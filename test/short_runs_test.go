@@ -12,11 +12,12 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // shortRun is a program that runs for 2 s, and then stays stopped for two hours.
 func shortRun(t *testing.T, cfg pocketmq.ClusterConfig, begin func(*pocketmq.Cluster), end func(*pocketmq.Cluster)) {
-	c := run(t, cfg)
+	c := rig.Run(t, cfg)
 	if begin != nil {
 		begin(c)
 	}
@@ -34,9 +35,9 @@ func transacting(t *testing.T, c *pocketmq.Cluster, leaveOpen bool) {
 		return pocketmq.TransactionCommit, nil
 	}
 	undecided := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
-	p := producer(t, c, pocketmq.ProducerConfig{Group: "P", CheckTransaction: commit})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Group: "P", CheckTransaction: commit})
 	if leaveOpen {
-		require.NoError(t, second(p.SendInTransaction(t.Context(), text("T", "0"), undecided)))
+		require.NoError(t, rig.ErrorOf(p.SendInTransaction(t.Context(), rig.Text("T", "0"), undecided)))
 	}
 }
 
@@ -60,7 +61,7 @@ func TestShortRunsDoTheirOverdueWork(t *testing.T) {
 		},
 		"retention of a topic": {
 			cfg:   pocketmq.ClusterConfig{TopicRetention: map[string]time.Duration{"T": 90 * time.Minute}},
-			first: func(t *testing.T, c *pocketmq.Cluster) { mqtest.Publish(t, c, text("T", "0")) },
+			first: func(t *testing.T, c *pocketmq.Cluster) { mqtest.Publish(t, c, rig.Text("T", "0")) },
 			then:  func(t *testing.T, c *pocketmq.Cluster) { assert.Empty(t, mqtest.Messages(t, c, "T")) },
 		},
 		"compaction": {
@@ -79,25 +80,25 @@ func TestShortRunsDoTheirOverdueWork(t *testing.T) {
 				mqtest.Publish(t, c, &pocketmq.Message{Topic: "sessions", LiteTopic: "old", Body: []byte("0")})
 			},
 			then: func(t *testing.T, c *pocketmq.Cluster) {
-				var in inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("sessions"), LiteTopics: true, Handler: in.handler("")})
+				var in rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("sessions"), LiteTopics: true, Handler: in.Handler("")})
 				time.Sleep(time.Second)
-				assert.Empty(t, in.arrivals())
+				assert.Empty(t, in.Arrivals())
 			},
 		},
 		"dead letter of POP": {
 			first: func(t *testing.T, c *pocketmq.Cluster) {
 				require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", MaxReconsume: pocketmq.NoRetries}))
-				co, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: all("T")})
+				co, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: rig.All("T")})
 				require.NoError(t, err)
-				mqtest.Publish(t, c, text("T", "0"))
-				require.NoError(t, second(co.Receive(t.Context(), 1, 0)))
+				mqtest.Publish(t, c, rig.Text("T", "0"))
+				require.NoError(t, rig.ErrorOf(co.Receive(t.Context(), 1, 0)))
 			},
 			then: func(t *testing.T, c *pocketmq.Cluster) { assert.Len(t, mqtest.DeadLetters(t, c, "G"), 1) },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cfg := tc.cfg
 				cfg.Dir, cfg.Topics = t.TempDir(), map[string]int{"T": 1}
 				on := func(f step) func(*pocketmq.Cluster) {
@@ -119,20 +120,20 @@ func TestWhatIsScheduledAfterTheClockWasSetBackIsOnTime(t *testing.T) {
 	cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 1}}
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
-		shortRun(t, cfg, func(c *pocketmq.Cluster) { mqtest.Publish(t, c, text("U", "ahead")) }, nil)
+		shortRun(t, cfg, func(c *pocketmq.Cluster) { mqtest.Publish(t, c, rig.Text("U", "ahead")) }, nil)
 	})
 	synctest.Test(t, func(t *testing.T) {
-		c, began := run(t, cfg), time.Now()
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: in.handler("")})
+		c, began := rig.Run(t, cfg), time.Now()
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Handler: in.Handler("")})
 		transacting(t, c, true)
 		for _, wait := range []time.Duration{29 * time.Minute, 31 * time.Minute} {
 			mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("level"), DelayLevel: 16})
 			time.Sleep(wait)
 		}
 		var after []time.Duration
-		for _, a := range in.arrivals() {
-			after = append(after, a.at.Sub(began).Round(time.Minute))
+		for _, a := range in.Arrivals() {
+			after = append(after, a.At.Sub(began).Round(time.Minute))
 		}
 		assert.Equal(t, []time.Duration{time.Minute, 30 * time.Minute, 59 * time.Minute}, after)
 	})
@@ -142,9 +143,9 @@ func TestAPopThatFailsAtTheBrokerUsesUpNoAttempt(t *testing.T) {
 	t.Parallel()
 	for _, orderly := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: trio()})
+			ctx, c := t.Context(), rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: rig.Trio()})
 			require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "G", MaxReconsume: pocketmq.NoRetries}))
-			co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: all("T"), Orderly: orderly})
+			co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Orderly: orderly})
 			require.NoError(t, err)
 			receive := func(patience time.Duration) (got []*pocketmq.ReceivedMessage) {
 				limited, cancel := context.WithTimeout(ctx, patience)
@@ -154,10 +155,10 @@ func TestAPopThatFailsAtTheBrokerUsesUpNoAttempt(t *testing.T) {
 				}
 				return got
 			}
-			mqtest.Publish(t, c, text("T", "earlier"))
+			mqtest.Publish(t, c, rig.Text("T", "earlier"))
 			require.Len(t, receive(time.Second), 1)
 			for i := range 10 {
-				mqtest.Publish(t, c, text("T", "%d", i))
+				mqtest.Publish(t, c, rig.Text("T", "%d", i))
 			}
 			master := c.Master("broker-a").ID()
 			slaves := []int64{(master + 1) % 3, (master + 2) % 3}

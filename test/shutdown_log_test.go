@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestCleanShutdownLogsNoLostPeer(t *testing.T) {
@@ -18,8 +19,8 @@ func TestCleanShutdownLogsNoLostPeer(t *testing.T) {
 		"Close":    func(c *pocketmq.Cluster, _ context.Context) error { return c.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-				var log warningLines
+			rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				var log rig.WarningLines
 				level := new(slog.LevelVar)
 				level.Set(slog.LevelError)
 				c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{

@@ -20,18 +20,8 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
-
-func simpleConsumer(t testing.TB, c *pocketmq.Cluster, cfg pocketmq.SimpleConsumerConfig) *pocketmq.SimpleConsumer {
-	t.Helper()
-	cfg.Group = "G"
-	if cfg.Subscriptions == nil {
-		cfg.Subscriptions = all("T")
-	}
-	co, err := c.StartSimpleConsumer(t.Context(), cfg)
-	require.NoError(t, err)
-	return co
-}
 
 // receiveFor returns what co receives within d, without acknowledging it.
 func receiveFor(t testing.TB, co *pocketmq.SimpleConsumer, d time.Duration) (got []*pocketmq.ReceivedMessage) {
@@ -60,45 +50,45 @@ func receivedBodies(msgs []*pocketmq.ReceivedMessage) []string {
 func sendCounted(t testing.TB, p *pocketmq.Producer, n int) {
 	t.Helper()
 	for i := range n {
-		_, err := p.Send(t.Context(), text("T", "%d", i))
+		_, err := p.Send(t.Context(), rig.Text("T", "%d", i))
 		require.NoError(t, err)
 	}
 }
 
 func TestSimpleConsumersShareQueuesAndAcknowledgeOnce(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}, Transport: over})
-		var got inbox
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}, Transport: over})
+		var got rig.Inbox
 		var wg sync.WaitGroup
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		for i := range 5 {
-			co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+			co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
 			wg.Go(func() {
 				for m, err := range co.Messages(ctx) {
 					if err != nil {
 						assert.ErrorIs(t, err, context.DeadlineExceeded)
 						return
 					}
-					got.put(fmt.Sprint(i), []*pocketmq.MessageExt{m.MessageExt})
+					got.Put(fmt.Sprint(i), []*pocketmq.MessageExt{m.MessageExt})
 					time.Sleep(time.Second)
 					assert.NoError(t, co.Ack(ctx, m))
 				}
 			})
 		}
 		began := time.Now()
-		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 20)
+		sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 20)
 		wg.Wait()
-		assert.Equal(t, numbers(20), got.bodies())
-		assert.Less(t, got.arrivals()[19].at.Sub(began), 4*time.Second, "five members work on two queues")
+		assert.Equal(t, rig.Numbers(20), got.Bodies())
+		assert.Less(t, got.Arrivals()[19].At.Sub(began), 4*time.Second, "five members work on two queues")
 	})
 }
 
 func TestAReceivedMessageReturnsAfterItsInvisibleDuration(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}, Transport: over})
-		co, other := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{}), simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
-		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 4)
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}, Transport: over})
+		co, other := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{}), rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+		sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 4)
 		began := time.Now()
 		msgs := receiveFor(t, co, time.Second)
 		require.Len(t, msgs, 4)
@@ -127,11 +117,11 @@ func TestAReceivedMessageReturnsAfterItsInvisibleDuration(t *testing.T) {
 }
 
 func TestSimpleConsumerRefusesBadInput(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		_, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "G", InvisibleDuration: 30})
 		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
-		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+		co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
 		_, err = co.Receive(t.Context(), 0, 0)
 		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 		_, err = co.Receive(t.Context(), 1, -time.Second)
@@ -151,9 +141,9 @@ func TestSimpleConsumerRefusesBadInput(t *testing.T) {
 }
 
 func TestSimpleConsumerHonoursFromAndFilters(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func(tags ...string) {
 			for _, tag := range tags {
 				_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Tag: tag, Body: []byte(tag)})
@@ -161,7 +151,7 @@ func TestSimpleConsumerHonoursFromAndFilters(t *testing.T) {
 			}
 		}
 		send("Aa", "Aa")
-		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{From: pocketmq.FromEnd, Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("Aa")}})
+		co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{From: pocketmq.FromEnd, Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("Aa")}})
 		send("BB", "x", "Aa") // "BB" has the hash of "Aa"
 		msgs := receiveFor(t, co, time.Second)
 		assert.Equal(t, []string{"Aa"}, receivedBodies(msgs))
@@ -174,10 +164,10 @@ func TestSimpleConsumerHonoursFromAndFilters(t *testing.T) {
 }
 
 func TestAnOrderlySimpleConsumerWaitsForAcknowledgements(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Orderly: true})
-		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 3)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Orderly: true})
+		sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 3)
 		var got []string
 		began := time.Now()
 		for m, err := range co.Messages(t.Context()) {
@@ -194,14 +184,14 @@ func TestAnOrderlySimpleConsumerWaitsForAcknowledgements(t *testing.T) {
 }
 
 func TestAReceiptOutlivesAFailover(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := durable(t, trio())
-		co, p := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{}), producer(t, c, pocketmq.ProducerConfig{SendTimeout: time.Minute})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.RunDurable(t, rig.Trio())
+		co, p := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{}), rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: time.Minute})
 		sendCounted(t, p, 2)
 		msgs := receiveFor(t, co, time.Second)
-		require.NoError(t, c.Kill("broker-a", masterOf(c)))
+		require.NoError(t, c.Kill("broker-a", rig.MasterOf(c)))
 		require.NoError(t, co.Ack(t.Context(), msgs[0]))
-		_, err := p.Send(t.Context(), text("T", "new"))
+		_, err := p.Send(t.Context(), rig.Text("T", "new"))
 		require.NoError(t, err)
 		assert.Equal(t, []string{"new"}, receivedBodies(receiveFor(t, co, 5*time.Second)))
 		assert.Equal(t, []string{"1"}, receivedBodies(receiveFor(t, co, 50*time.Second)))
@@ -228,10 +218,10 @@ func (l slowListener) Close() error {
 func TestAnAckWaitsForABrokerThatStopsOrStarts(t *testing.T) {
 	for name, after := range map[string]time.Duration{"stops": 100 * time.Millisecond, "starts": 1100 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Transport: slowListeners{remoting.NewTransport("127.0.0.1", pipenet.New())}})
-				co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
-				sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 1)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Transport: slowListeners{remoting.NewTransport("127.0.0.1", pipenet.New())}})
+				co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+				sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 1)
 				msgs := receiveFor(t, co, time.Second)
 				var restart sync.WaitGroup
 				restart.Go(func() {
@@ -248,26 +238,26 @@ func TestAnAckWaitsForABrokerThatStopsOrStarts(t *testing.T) {
 }
 
 func popConfig(handler func(context.Context, []*pocketmq.MessageExt) error) pocketmq.ConsumerConfig {
-	return pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Handler: handler}
+	return pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Pop: true, Handler: handler}
 }
 
 func TestAHungPopConsumerHoldsBackOnlyWhatItHandles(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
 		cfg := popConfig(func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() })
 		cfg.Concurrency, cfg.ConsumeTimeout = 3, 2*time.Minute
-		hung := consumer(t, c, cfg)
-		assert.Equal(t, []pocketmq.MessageQueue{queue("T", "a", -1), queue("T", "b", -1)}, hung.Assignment())
-		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 50)
+		hung := rig.Consumer(t, c, cfg)
+		assert.Equal(t, []pocketmq.MessageQueue{rig.Queue("T", "a", -1), rig.Queue("T", "b", -1)}, hung.Assignment())
+		sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 50)
 		synctest.Wait()
 		require.Equal(t, 3, hung.Status().Running)
 
-		var got inbox
-		healthy := consumer(t, c, popConfig(got.handler("healthy")))
+		var got rig.Inbox
+		healthy := rig.Consumer(t, c, popConfig(got.Handler("healthy")))
 		synctest.Wait()
-		assert.Len(t, got.bodies(), 47)
+		assert.Len(t, got.Bodies(), 47)
 		time.Sleep(3 * time.Minute)
-		assert.Equal(t, numbers(50), got.bodies())
+		assert.Equal(t, rig.Numbers(50), got.Bodies())
 		assert.Equal(t, pocketmq.ConsumerStatus{Received: 50, Consumed: 50}, healthy.Status())
 	})
 }
@@ -288,28 +278,28 @@ func TestAPopConsumerRetriesLikeAPullingOne(t *testing.T) {
 		"panic":       {maxReconsume: pocketmq.NoRetries, want: []time.Duration{0}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 				if tc.groupMaximum > 0 {
 					require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", MaxReconsume: tc.groupMaximum}))
 				}
-				var got inbox
+				var got rig.Inbox
 				cfg := popConfig(func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-					got.put("", msgs)
+					got.Put("", msgs)
 					if tc.err == nil {
 						panic(failure)
 					}
 					return tc.err
 				})
 				cfg.MaxReconsume = tc.maxReconsume
-				consumer(t, c, cfg)
+				rig.Consumer(t, c, cfg)
 				began := time.Now()
-				sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 1)
+				sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 1)
 				time.Sleep(10 * time.Minute)
 				var times []time.Duration
-				for i, a := range got.arrivals() {
-					times = append(times, a.at.Sub(began))
-					assert.Equal(t, i, a.msg.ReconsumeTimes)
+				for i, a := range got.Arrivals() {
+					times = append(times, a.At.Sub(began))
+					assert.Equal(t, i, a.Msg.ReconsumeTimes)
 				}
 				assert.Equal(t, tc.want, times)
 				dead := mqtest.DeadLetters(t, c, "G")
@@ -322,59 +312,59 @@ func TestAPopConsumerRetriesLikeAPullingOne(t *testing.T) {
 }
 
 func TestAPopConsumerPausesAndLeavesNothingHidden(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		var got inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		var got rig.Inbox
 		cfg := popConfig(func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 			select {
 			case <-time.After(time.Second):
-				got.put("", msgs)
+				got.Put("", msgs)
 				return nil
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 		})
 		cfg.Concurrency, cfg.BatchSize = 2, 2
-		first := consumer(t, c, cfg)
-		first.Pause(queue("T", "broker-a", 1))
-		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 20)
+		first := rig.Consumer(t, c, cfg)
+		first.Pause(rig.Queue("T", "broker-a", 1))
+		sendCounted(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 20)
 		time.Sleep(time.Minute)
 		assert.Zero(t, first.Status().Received)
 		first.Resume()
 		time.Sleep(1500 * time.Millisecond)
 		require.NoError(t, first.Shutdown(t.Context()))
-		second := consumer(t, c, cfg)
+		second := rig.Consumer(t, c, cfg)
 		time.Sleep(1500 * time.Millisecond)
 		require.NoError(t, second.Close())
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		time.Sleep(20 * time.Second)
-		assert.Equal(t, numbers(20), got.bodies())
+		assert.Equal(t, rig.Numbers(20), got.Bodies())
 	})
 }
 
 func TestABrokerAssignsQueuesAndSwitchesTheMode(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
-		var got inbox
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
+		var got rig.Inbox
 		start := func(name string) *pocketmq.Consumer {
-			return consumer(t, c, pocketmq.ConsumerConfig{Group: "G", InstanceName: name, Subscriptions: all("T"), BrokerAssignment: true, Handler: got.handler(name)})
+			return rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", InstanceName: name, Subscriptions: rig.All("T"), BrokerAssignment: true, Handler: got.Handler(name)})
 		}
-		x, _, p := start("x"), start("y"), producer(t, c, pocketmq.ProducerConfig{})
-		pulled := []pocketmq.MessageQueue{queue("T", "a", 0), queue("T", "a", 1)}
+		x, _, p := start("x"), start("y"), rig.Producer(t, c, pocketmq.ProducerConfig{})
+		pulled := []pocketmq.MessageQueue{rig.Queue("T", "a", 0), rig.Queue("T", "a", 1)}
 		for round, pop := range []bool{false, true, false} {
 			require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: pop}))
 			time.Sleep(time.Minute)
 			if pop {
-				assert.Equal(t, []pocketmq.MessageQueue{queue("T", "a", -1), queue("T", "b", -1)}, x.Assignment())
+				assert.Equal(t, []pocketmq.MessageQueue{rig.Queue("T", "a", -1), rig.Queue("T", "b", -1)}, x.Assignment())
 			} else {
 				assert.Equal(t, pulled, x.Assignment())
 			}
 			for i := range 8 {
-				_, err := p.Send(t.Context(), text("T", "%d", 8*round+i))
+				_, err := p.Send(t.Context(), rig.Text("T", "%d", 8*round+i))
 				require.NoError(t, err)
 			}
 			time.Sleep(time.Minute)
-			assert.Equal(t, numbers(8*round+8), got.bodies())
+			assert.Equal(t, rig.Numbers(8*round+8), got.Bodies())
 		}
 	})
 }
@@ -383,11 +373,11 @@ func TestPopSettingsThatCannotBeHonouredAreRefused(t *testing.T) {
 	for name, change := range map[string]func(*pocketmq.ConsumerConfig){
 		"Orderly":           func(c *pocketmq.ConsumerConfig) { c.Orderly, c.BrokerAssignment = true, true },
 		"24h":               func(c *pocketmq.ConsumerConfig) { c.InvisibleDuration = 48 * time.Hour },
-		"LightParent":       func(c *pocketmq.ConsumerConfig) { c.Subscriptions = all("%LMQ%u") },
+		"LightParent":       func(c *pocketmq.ConsumerConfig) { c.Subscriptions = rig.All("%LMQ%u") },
 		"Broadcasting":      func(c *pocketmq.ConsumerConfig) { c.Model = pocketmq.Broadcasting },
 		"InvisibleDuration": func(c *pocketmq.ConsumerConfig) { c.Pop, c.InvisibleDuration = false, time.Minute },
 	} {
-		cfg := popConfig(new(inbox).handler(""))
+		cfg := popConfig(new(rig.Inbox).Handler(""))
 		cfg.NameServers, cfg.Transport = []string{"ns:1"}, pocketmq.InMemory()
 		change(&cfg)
 		_, err := pocketmq.NewConsumer(cfg)
@@ -397,19 +387,19 @@ func TestPopSettingsThatCannotBeHonouredAreRefused(t *testing.T) {
 }
 
 func TestExpiredDeliveriesCountTowardsMaxReconsume(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
-		var got inbox
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		var got rig.Inbox
 		cfg := popConfig(func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-			got.put("", msgs)
+			got.Put("", msgs)
 			time.Sleep(70 * time.Second)
 			return nil
 		})
 		cfg.MaxReconsume, cfg.ConsumeTimeout = 2, time.Minute
-		consumer(t, c, cfg)
-		mqtest.Publish(t, c, text("T", "slow"))
+		rig.Consumer(t, c, cfg)
+		mqtest.Publish(t, c, rig.Text("T", "slow"))
 		time.Sleep(10 * time.Minute)
-		assert.Len(t, got.bodies(), 3)
+		assert.Len(t, got.Bodies(), 3)
 		dead := mqtest.DeadLetters(t, c, "G")
 		require.Len(t, dead, 1)
 		assert.Equal(t, 3, dead[0].ReconsumeTimes)
@@ -418,32 +408,32 @@ func TestExpiredDeliveriesCountTowardsMaxReconsume(t *testing.T) {
 }
 
 func TestPopConsumersReadLightQueuesLikePullingOnes(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
-		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Subscriptions: all("%LMQ%u"), LightParent: "T"})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "push", Subscriptions: all("%LMQ%u"), LightParent: "T", Pop: true, MaxReconsume: 1, Handler: func(context.Context, []*pocketmq.MessageExt) error {
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		co := rig.SimpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Subscriptions: rig.All("%LMQ%u"), LightParent: "T"})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "push", Subscriptions: rig.All("%LMQ%u"), LightParent: "T", Pop: true, MaxReconsume: 1, Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			return errors.New("failure")
 		}})
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", LightQueues: []string{"%LMQ%u"}, Body: []byte("m")})
 		msgs := receiveFor(t, co, time.Second)
 		require.Len(t, msgs, 1)
 		assert.Equal(t, "T", msgs[0].Topic)
-		assert.Equal(t, queue("%LMQ%u", "broker-a", 0), msgs[0].Queue)
+		assert.Equal(t, rig.Queue("%LMQ%u", "broker-a", 0), msgs[0].Queue)
 		require.NoError(t, co.Ack(t.Context(), msgs...))
 		assert.Empty(t, receiveFor(t, co, 2*time.Minute))
 		assert.Equal(t, []string{"m"}, messageBodies(mqtest.DeadLetters(t, c, "push")))
 
-		_, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("%LMQ%u", "m"))
+		_, err := rig.Producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("%LMQ%u", "m"))
 		assert.ErrorContains(t, err, "Message.LightQueues")
 	})
 }
 
 func TestAGroupKeepsItsModeWhenABrokerIsAdded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: groups("b"), Topics: map[string]int{"T": 2}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: groups("b"), Topics: map[string]int{"T": 2}})
 		require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: true}))
 		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "a"}))
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), BrokerAssignment: true, Handler: new(inbox).handler("")})
-		assert.Equal(t, []pocketmq.MessageQueue{queue("T", "a", -1), queue("T", "b", -1)}, co.Assignment())
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), BrokerAssignment: true, Handler: new(rig.Inbox).Handler("")})
+		assert.Equal(t, []pocketmq.MessageQueue{rig.Queue("T", "a", -1), rig.Queue("T", "b", -1)}, co.Assignment())
 	})
 }

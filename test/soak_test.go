@@ -23,6 +23,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var (
@@ -82,10 +83,10 @@ func newSoak(t *testing.T, transport pocketmq.Transport) *soak {
 	require.NoError(t, err)
 	var readers sync.WaitGroup
 	t.Cleanup(func() {
-		stop(t, s.c)
+		rig.Stop(t, s.c)
 		readers.Wait()
 	})
-	s.producer = producer(t, s.c, pocketmq.ProducerConfig{Group: "P", Credentials: s.c.Credentials(), CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+	s.producer = rig.Producer(t, s.c, pocketmq.ProducerConfig{Group: "P", Credentials: s.c.Credentials(), CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 		return pocketmq.TransactionCommit, nil
 	}})
 	s.table, err = s.c.StartTable(t.Context(), pocketmq.TableConfig{Topic: "KV", Credentials: s.c.Credentials()})
@@ -96,25 +97,25 @@ func newSoak(t *testing.T, transport pocketmq.Transport) *soak {
 	} {
 		cfg.Group, cfg.Credentials, cfg.Handler = name, s.c.Credentials(), s.handler(name)
 		if cfg.Subscriptions == nil {
-			cfg.Subscriptions = all("T")
+			cfg.Subscriptions = rig.All("T")
 		}
-		consumer(t, s.c, cfg)
+		rig.Consumer(t, s.c, cfg)
 	}
-	consumer(t, s.c, pocketmq.ConsumerConfig{Group: "failing", Credentials: s.c.Credentials(), Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("bad")}, MaxReconsume: 1,
+	rig.Consumer(t, s.c, pocketmq.ConsumerConfig{Group: "failing", Credentials: s.c.Credentials(), Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("bad")}, MaxReconsume: 1,
 		Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			s.count("failing")
 			return errors.New("fails")
 		}})
-	consumer(t, s.c, pocketmq.ConsumerConfig{Group: "replier", Credentials: s.c.Credentials(), Subscriptions: all("RPC"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+	rig.Consumer(t, s.c, pocketmq.ConsumerConfig{Group: "replier", Credentials: s.c.Credentials(), Subscriptions: rig.All("RPC"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 		s.count("replier")
 		_, err := s.producer.Reply(ctx, msgs[0], &pocketmq.Message{Body: []byte("reply")})
 		s.tolerate(err)
 		return nil
 	}})
-	s.follower = consumer(t, s.c, pocketmq.ConsumerConfig{Group: "follower", Credentials: s.c.Credentials(), Subscriptions: all("T"), LightParent: "T", From: pocketmq.FromFirstOffset, Handler: s.handler("follower")})
-	simple, err := s.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "simple", Credentials: s.c.Credentials(), Subscriptions: all("T")})
+	s.follower = rig.Consumer(t, s.c, pocketmq.ConsumerConfig{Group: "follower", Credentials: s.c.Credentials(), Subscriptions: rig.All("T"), LightParent: "T", From: pocketmq.FromFirstOffset, Handler: s.handler("follower")})
+	simple, err := s.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "simple", Credentials: s.c.Credentials(), Subscriptions: rig.All("T")})
 	require.NoError(t, err)
-	pull, err := s.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "pull", Credentials: s.c.Credentials(), Subscriptions: all("T")})
+	pull, err := s.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "pull", Credentials: s.c.Credentials(), Subscriptions: rig.All("T")})
 	require.NoError(t, err)
 	read := func(name string, next func(context.Context) (int, error)) {
 		readers.Go(func() {
@@ -197,7 +198,7 @@ func (s *soak) traffic() {
 		_, err = p.Recall(ctx, "T", res.RecallHandle)
 	}
 	s.tolerate(err)
-	_, err = p.Request(ctx, text("RPC", "request"))
+	_, err = p.Request(ctx, rig.Text("RPC", "request"))
 	s.tolerate(err)
 	s.tolerate(s.table.Put(ctx, fmt.Sprint(n), []byte("value")))
 	s.tolerate(s.table.Delete(ctx, fmt.Sprint(n-20)))
@@ -212,7 +213,7 @@ func (s *soak) churn() {
 		return admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: name, ReadQueues: 1})
 	})
 	handled := make(chan struct{}, 1) // 1: only the first message is awaited
-	c := consumer(s, s.c, pocketmq.ConsumerConfig{Group: name, Credentials: s.c.Credentials(), Subscriptions: all(name), From: pocketmq.FromFirstOffset, Pop: s.names%3 == 1, Orderly: s.names%3 == 2,
+	c := rig.Consumer(s, s.c, pocketmq.ConsumerConfig{Group: name, Credentials: s.c.Credentials(), Subscriptions: rig.All(name), From: pocketmq.FromFirstOffset, Pop: s.names%3 == 1, Orderly: s.names%3 == 2,
 		Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			select {
 			case handled <- struct{}{}:

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/disk/statefile"
 	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func stoppedBrokers(t *testing.T, c *pocketmq.Cluster) []string {
@@ -27,9 +28,9 @@ func stoppedBrokers(t *testing.T, c *pocketmq.Cluster) []string {
 func TestAFailedAddGroupWithoutMessagesLeavesNothing(t *testing.T) {
 	for name, failover := range map[string]bool{"plain": false, "failover": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				ctx, dir := t.Context(), t.TempDir()
-				c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
 				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
 				added := pocketmq.BrokerGroup{Name: "added", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: failover}}
 				taken := added
@@ -52,8 +53,8 @@ func TestAFailedAddGroupWithMessagesCountsAsStopped(t *testing.T) {
 		"a timer":   {Properties: "TIMER_DELAY_SEC\x0130\x02"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				ctx, c := t.Context(), rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
 				added := pocketmq.BrokerGroup{Name: "added", Slaves: 1}
 				c.Links().Drop("added/1", "ns-0")
@@ -62,7 +63,7 @@ func TestAFailedAddGroupWithMessagesCountsAsStopped(t *testing.T) {
 				go func() { failed <- c.AddGroup(adding, added) }()
 				time.Sleep(100 * time.Millisecond)
 				message.ProducerGroup, message.Topic, message.Body, message.BornTime = "p", "T", []byte("x"), time.Now()
-				assert.NoError(t, callAs(t, c.Transport(), c.Broker("added", 0), acl.Credentials{}, &message))
+				assert.NoError(t, rig.CallAs(t, c.Transport(), c.Broker("added", 0), acl.Credentials{}, &message))
 				cancel()
 				require.Error(t, <-failed)
 				c.Links().HealAll()
@@ -73,7 +74,7 @@ func TestAFailedAddGroupWithMessagesCountsAsStopped(t *testing.T) {
 				require.NoError(t, c.AddGroup(ctx, added))
 				assert.NotEqual(t, 99, retriesAt(t, c, c.Broker("added", 0)))
 				time.Sleep(time.Minute)
-				assert.Equal(t, []string{"x"}, bodiesOf(queueContent(t, c, queue("T", "added", 0))))
+				assert.Equal(t, []string{"x"}, rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "added", 0))))
 			})
 		})
 	}
@@ -81,14 +82,14 @@ func TestAFailedAddGroupWithMessagesCountsAsStopped(t *testing.T) {
 
 // The directories of earlier releases and restored backups have no list.
 func TestAnUnconfiguredGroupCountsAsStoppedWithoutAList(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")})
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
-		stop(t, c)
+		rig.Stop(t, c)
 		require.NoError(t, os.RemoveAll(filepath.Join(dir, "brokerlist")))
 
-		c = run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
+		c = rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
 		assert.Equal(t, []string{"old"}, stoppedBrokers(t, c))
 		require.NoError(t, c.Admin().DeleteGroup(ctx, "g"))
 		require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "old"}))
@@ -107,19 +108,19 @@ func TestACrashAfterTheStartHidesNoTopicOfAnUnconfiguredGroup(t *testing.T) {
 		"a created topic":    {true, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				dir, crashed := t.TempDir(), t.TempDir()
 				if tc.ranBefore {
-					stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")}))
+					rig.Stop(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")}))
 				}
-				c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old"), Topics: tc.topics})
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old"), Topics: tc.topics})
 				if tc.topics == nil {
 					require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U"}))
 				}
 				synctest.Wait()
 				require.NoError(t, os.CopyFS(crashed, os.DirFS(dir)))
 
-				stop(t, run(t, pocketmq.ClusterConfig{Dir: crashed, Groups: groups("kept")}))
+				rig.Stop(t, rig.Run(t, pocketmq.ClusterConfig{Dir: crashed, Groups: groups("kept")}))
 				data, err := statefile.Read(filepath.Join(crashed, "brokerlist", "ns-0.json"))
 				require.NoError(t, err)
 				list, err := brokerlist.Decode(data)
@@ -132,19 +133,19 @@ func TestACrashAfterTheStartHidesNoTopicOfAnUnconfiguredGroup(t *testing.T) {
 }
 
 func TestARemovedGroupStaysRemovedBesideItsDirectory(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
-		stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")}))
+		rig.Stop(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")}))
 		require.NoError(t, os.RemoveAll(filepath.Join(dir, "brokerlist")))
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
 		require.NoError(t, c.Admin().RemoveBroker(t.Context(), "old"))
-		stop(t, c)
-		assert.Empty(t, stoppedBrokers(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})))
+		rig.Stop(t, c)
+		assert.Empty(t, stoppedBrokers(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})))
 	})
 }
 
 func TestANewGroupThatRestartsStillCopiesTheSettings(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
 		cfg := pocketmq.BrokerConfig{Name: "outside", Dir: t.TempDir(), NameServers: c.NameServerAddrs(), Transport: c.Transport(), MinFreeBytes: -1}
@@ -155,26 +156,15 @@ func TestANewGroupThatRestartsStillCopiesTheSettings(t *testing.T) {
 			defer b.Close()
 			return retriesAt(t, c, b)
 		}
-		fault := c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: errTrial})
+		fault := c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: rig.ErrTrial})
 		assert.NotEqual(t, 99, retriesAfterStart())
 		fault.Remove()
 		assert.Equal(t, 99, retriesAfterStart())
 
-		fault = c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: errTrial})
+		fault = c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: rig.ErrTrial})
 		assert.Equal(t, 99, retriesAfterStart())
 		assert.Zero(t, fault.Hits(), "it copies them once")
 	})
-}
-
-// retentionsOf returns a topic's retention by broker group.
-func retentionsOf(t *testing.T, c *pocketmq.Cluster, topic string) map[string]time.Duration {
-	settings, err := c.Admin().TopicSettings(t.Context(), topic)
-	require.NoError(t, err)
-	found := make(map[string]time.Duration)
-	for _, s := range settings {
-		found[s.Brokers[0]] = s.Retention
-	}
-	return found
 }
 
 func TestAChangeDuringAddGroupReachesTheNewGroup(t *testing.T) {
@@ -186,8 +176,8 @@ func TestAChangeDuringAddGroupReachesTheNewGroup(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{})
+			rig.Bubble(t, func(t *testing.T) {
+				ctx, c := t.Context(), rig.Run(t, pocketmq.ClusterConfig{})
 				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 1}))
 				slow(c)
 				added := make(chan error)
@@ -202,36 +192,36 @@ func TestAChangeDuringAddGroupReachesTheNewGroup(t *testing.T) {
 }
 
 func TestAGroupThatFirstStartsAloneCopiesTheSettingsLater(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
 		start := func(names ...string) *pocketmq.Cluster {
-			return run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups(names...), Topics: map[string]int{"T": 1}})
+			return rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups(names...), Topics: map[string]int{"T": 1}})
 		}
 		c := start("old")
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
-		stop(t, c)
-		stop(t, start("new"))
+		rig.Stop(t, c)
+		rig.Stop(t, start("new"))
 		c = start("old", "new")
 		assert.Equal(t, 99, retriesAt(t, c, c.Broker("new", 0)))
-		assert.Equal(t, map[string]time.Duration{"old": time.Hour, "new": time.Hour}, retentionsOf(t, c, "T"))
+		assert.Equal(t, map[string]time.Duration{"old": time.Hour, "new": time.Hour}, rig.RetentionsOf(t, c, "T"))
 	})
 }
 
 func TestAConfiguredTopicTakesItsAttributesFromAGroupThatReturns(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := startProcesses(t, pocketmq.InMemory(), nil)
-		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
-		p.stop("a")
-		p.config.Topics = map[string]int{"U": 1}
+	rig.Bubble(t, func(t *testing.T) {
+		p := rig.StartProcesses(t, pocketmq.InMemory(), nil)
+		require.NoError(t, p.Admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		p.Stop("a")
+		p.Config.Topics = map[string]int{"U": 1}
 		for range 2 { // only the first start creates the topic
-			p.stop("b")
-			p.start("b")
+			p.Stop("b")
+			p.Start("b")
 			time.Sleep(time.Minute)
 		}
-		p.start("a")
+		p.Start("a")
 		time.Sleep(10 * time.Second)
-		settings, err := p.admin.TopicSettings(t.Context(), "U")
+		settings, err := p.Admin.TopicSettings(t.Context(), "U")
 		require.NoError(t, err)
 		require.Len(t, settings, 2)
 		assert.Equal(t, time.Hour, settings[1].Retention)
@@ -239,17 +229,17 @@ func TestAConfiguredTopicTakesItsAttributesFromAGroupThatReturns(t *testing.T) {
 }
 
 func TestAnUnconfiguredGroupWithItsOwnDirectoryCountsAsStopped(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir, own := t.TempDir(), filepath.Join(t.TempDir(), "own")
-		stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{{Name: "kept"}, {Name: "old", Dirs: []string{own}}}}))
+		rig.Stop(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{{Name: "kept"}, {Name: "old", Dirs: []string{own}}}}))
 		for range 2 {
-			c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
+			c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
 			assert.Equal(t, []string{"old"}, stoppedBrokers(t, c))
 			assert.Equal(t, []pocketmq.UnconfiguredBroker{{Group: "old", Dir: own}}, c.Status().Unconfigured)
-			stop(t, c)
+			rig.Stop(t, c)
 		}
 		require.NoError(t, os.RemoveAll(own))
-		assert.Empty(t, stoppedBrokers(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})))
+		assert.Empty(t, stoppedBrokers(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})))
 	})
 }
 
@@ -262,30 +252,30 @@ func TestANewGroupCopiesTheSettingsWhateverHappensBefore(t *testing.T) {
 		"an election": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.Kill("new", 0)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				ctx, added := t.Context(), trio()[0]
+			rig.Bubble(t, func(t *testing.T) {
+				ctx, added := t.Context(), rig.Trio()[0]
 				cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("old"), Topics: map[string]int{"T": 1}}
-				c := run(t, cfg)
+				c := rig.Run(t, cfg)
 				require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
 				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
-				stop(t, c)
+				rig.Stop(t, c)
 				added.Name = "new"
 				cfg.Groups = []pocketmq.BrokerGroup{added}
-				c = run(t, cfg)
+				c = rig.Run(t, cfg)
 				meanwhile(t, c)
 				time.Sleep(time.Minute)
 				require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "old"}))
 				time.Sleep(10 * time.Second)
 				assert.Equal(t, []int{99, 99}, []int{retriesAt(t, c, c.Master("old")), retriesAt(t, c, c.Master("new"))})
-				assert.Equal(t, map[string]time.Duration{"old": time.Hour, "new": time.Hour}, retentionsOf(t, c, "T"))
+				assert.Equal(t, map[string]time.Duration{"old": time.Hour, "new": time.Hour}, rig.RetentionsOf(t, c, "T"))
 			})
 		})
 	}
 }
 
 func TestADeferredChangeCancelsNoCopyOfOtherSettings(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
 		require.NoError(t, c.Kill("broker-a", 0))
@@ -301,21 +291,21 @@ func TestADeferredChangeCancelsNoCopyOfOtherSettings(t *testing.T) {
 		require.NoError(t, c.Restart(ctx, "broker-a", 0))
 		time.Sleep(10 * time.Second)
 		assert.Equal(t, 99, retriesAt(t, c, b))
-		assert.Equal(t, map[string]time.Duration{"broker-a": time.Hour, "new": time.Hour}, retentionsOf(t, c, "T"))
+		assert.Equal(t, map[string]time.Duration{"broker-a": time.Hour, "new": time.Hour}, rig.RetentionsOf(t, c, "T"))
 	})
 }
 
 func TestARestoredGroupCopiesWhatItLackedAtTheBackup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, dir, copied := t.Context(), t.TempDir(), t.TempDir()
 		start := func(dir string, names ...string) *pocketmq.Cluster {
-			return run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups(names...)})
+			return rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups(names...)})
 		}
 		c := start(dir, "old")
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
-		stop(t, c)
+		rig.Stop(t, c)
 		require.NoError(t, start(dir, "new").Backup(ctx, copied))
-		stop(t, start(copied, "new")) // its list lacks the other group
+		rig.Stop(t, start(copied, "new")) // its list lacks the other group
 		require.NoError(t, os.CopyFS(filepath.Join(copied, "old-0"), os.DirFS(filepath.Join(dir, "old-0"))))
 		c = start(copied, "new", "old")
 		time.Sleep(time.Second)
@@ -325,9 +315,9 @@ func TestARestoredGroupCopiesWhatItLackedAtTheBackup(t *testing.T) {
 }
 
 func TestAnAddedGroupWithoutAutoCreationGetsEveryConsumerGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		g := pocketmq.BrokerGroup{Name: "a", Config: pocketmq.BrokerConfig{DisableAutoCreateGroup: true}}
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{g}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{g}})
 		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
 		g.Name = "b"
 		require.NoError(t, c.AddGroup(t.Context(), g))
@@ -336,8 +326,8 @@ func TestAnAddedGroupWithoutAutoCreationGetsEveryConsumerGroup(t *testing.T) {
 }
 
 func TestAnAddGroupThatFailsAfterAnElectionCanBeRepeated(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c, added := run(t, pocketmq.ClusterConfig{}), trio()[0]
+	rig.Bubble(t, func(t *testing.T) {
+		c, added := rig.Run(t, pocketmq.ClusterConfig{}), rig.Trio()[0]
 		added.Name, added.Config.Replication, added.Config.MinInSyncReplicas = "added", pocketmq.SyncReplication, 2
 		c.Links().Cut("added/0", "added/1")
 		c.Links().Cut("added/0", "added/2")
@@ -350,34 +340,34 @@ func TestAnAddGroupThatFailsAfterAnElectionCanBeRepeated(t *testing.T) {
 }
 
 func TestASlaveDeletesAgainOnceItsMasterHasCopiedTheSettings(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		config := pocketmq.BrokerConfig{KeepUnconsumed: true, Retention: shortRetention, CommitLogFileSize: smallFile}
+	rig.Bubble(t, func(t *testing.T) {
+		config := pocketmq.BrokerConfig{KeepUnconsumed: true, Retention: rig.ShortRetention, CommitLogFileSize: rig.SmallFile}
 		old, added := pocketmq.BrokerGroup{Name: "old", Config: config}, pocketmq.BrokerGroup{Name: "new", Slaves: 1, Config: config}
 		dir := t.TempDir()
 		start := func(groups ...pocketmq.BrokerGroup) *pocketmq.Cluster {
-			return run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups, Topics: map[string]int{"T": 1}})
+			return rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups, Topics: map[string]int{"T": 1}})
 		}
-		stop(t, start(old))
+		rig.Stop(t, start(old))
 		c := start(added)
 		require.NoError(t, c.AddGroup(t.Context(), old))
 		time.Sleep(time.Minute)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for range 20 {
-			require.NoError(t, second(p.SendTo(t.Context(), queue("T", "new", 0), &pocketmq.Message{Topic: "T", Body: make([]byte, 1000)})))
+			require.NoError(t, rig.ErrorOf(p.SendTo(t.Context(), rig.Queue("T", "new", 0), &pocketmq.Message{Topic: "T", Body: make([]byte, 1000)})))
 		}
-		time.Sleep(2 * pastRetention)
-		first, err := dialMember(t, c, "new", 1).GetMinOffset(t.Context(), &protocol.GetMinOffsetRequest{Topic: "T"})
+		time.Sleep(2 * rig.PastRetention)
+		first, err := rig.DialMember(t, c, "new", 1).GetMinOffset(t.Context(), &protocol.GetMinOffsetRequest{Topic: "T"})
 		require.NoError(t, err)
 		assert.Positive(t, first.Offset)
 	})
 }
 
 func TestARestoredGroupListsThoseThatItHasYetToCopyFrom(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir, copied := t.TempDir(), t.TempDir()
-		stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("old")}))
-		require.NoError(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new")}).Backup(t.Context(), copied))
-		c := run(t, pocketmq.ClusterConfig{Dir: copied, Groups: groups("new")})
+		rig.Stop(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("old")}))
+		require.NoError(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new")}).Backup(t.Context(), copied))
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: copied, Groups: groups("new")})
 		assert.Equal(t, []string{"old"}, stoppedBrokers(t, c))
 		require.NoError(t, c.Admin().RemoveBroker(t.Context(), "old"))
 		time.Sleep(time.Minute)
@@ -387,20 +377,20 @@ func TestARestoredGroupListsThoseThatItHasYetToCopyFrom(t *testing.T) {
 }
 
 func TestATopicThatASendCreatesTakesItsAttributesFromAGroupThatReturns(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := startProcesses(t, pocketmq.InMemory(), nil)
-		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
-		p.stop("a")
+	rig.Bubble(t, func(t *testing.T) {
+		p := rig.StartProcesses(t, pocketmq.InMemory(), nil)
+		require.NoError(t, p.Admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		p.Stop("a")
 		send := func(topic string) {
-			require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.SendMessageRequest{
+			require.NoError(t, p.Call(p.Brokers["b"], acl.Credentials{}, &protocol.SendMessageRequest{
 				ProducerGroup: "p", Topic: topic, DefaultTopic: "TBW102", DefaultTopicQueues: 1, Body: []byte("x"), BornTime: time.Now(),
 			}))
 			time.Sleep(time.Minute)
 		}
 		send("U")
-		p.start("a")
+		p.Start("a")
 		time.Sleep(time.Minute)
-		settings, err := p.admin.TopicSettings(t.Context(), "U")
+		settings, err := p.Admin.TopicSettings(t.Context(), "U")
 		require.NoError(t, err)
 		require.Len(t, settings, 2)
 		assert.Equal(t, time.Hour, settings[1].Retention)
@@ -414,33 +404,33 @@ func unsavable(t *testing.T, path string) (repair func()) {
 }
 
 func TestAFailedSaveOfThePendingCopyIsRepeated(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("old")})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("old")})
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
-		stop(t, c)
+		rig.Stop(t, c)
 		repair := unsavable(t, filepath.Join(dir, "brokerlist", "joining-new.json"))
-		c = run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new")})
+		c = rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new")})
 		time.Sleep(time.Minute)
 		repair()
 		time.Sleep(time.Minute)
-		stop(t, c)
-		c = run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new", "old")})
+		rig.Stop(t, c)
+		c = rig.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new", "old")})
 		assert.Equal(t, 99, retriesAt(t, c, c.Broker("new", 0)))
 	})
 }
 
 func TestAGroupDoesNotStartUnlessItsOwnDirectoryIsRecorded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: dir})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: dir})
 		added := pocketmq.BrokerGroup{Name: "added", Dirs: []string{filepath.Join(t.TempDir(), "own")}}
 		repair := unsavable(t, filepath.Join(dir, "brokerlist", "directories.json"))
 		assert.ErrorContains(t, c.AddGroup(t.Context(), added), "directories.json")
 		assert.Empty(t, stoppedBrokers(t, c))
 		repair()
 		require.NoError(t, c.AddGroup(t.Context(), added))
-		stop(t, c)
-		assert.Equal(t, []string{"added"}, stoppedBrokers(t, run(t, pocketmq.ClusterConfig{Dir: dir})))
+		rig.Stop(t, c)
+		assert.Equal(t, []string{"added"}, stoppedBrokers(t, rig.Run(t, pocketmq.ClusterConfig{Dir: dir})))
 	})
 }

@@ -22,46 +22,47 @@ import (
 	"github.com/pocketmq/pocketmq/migrate"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // withShortTopic starts the processes with KeepUnconsumed, gives T its own short retention, and stores 4 messages at b.
-func withShortTopic(t *testing.T) *processes {
-	p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { p.config.KeepUnconsumed = true })
-	require.NoError(t, p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: shortRetention}))
-	p.sendTo("b", 4)
+func withShortTopic(t *testing.T) *rig.Processes {
+	p := rig.StartProcesses(t, pocketmq.InMemory(), func(p *rig.Processes) { p.Config.KeepUnconsumed = true })
+	require.NoError(t, p.Admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: rig.ShortRetention}))
+	sendToProcess(p, "b", 4)
 	return p
 }
 
-func (p *processes) sendTo(name string, n int) {
+func sendToProcess(p *rig.Processes, name string, n int) {
 	for range n {
-		require.NoError(p.t, p.send(p.brokers[name], p.config.Credentials))
+		require.NoError(p.T, p.Send(p.Brokers[name], p.Config.Credentials))
 	}
 }
 
 // subscribeAt begins the subscription of group g at one broker, as a consumer does.
-func (p *processes) subscribeAt(name string) {
-	require.NoError(p.t, p.call(p.brokers[name], acl.Credentials{}, &protocol.UpdateSubscriptionRequest{Group: "g", Topic: "T", State: protocol.SubscriptionActive}))
+func subscribeAt(p *rig.Processes, name string) {
+	require.NoError(p.T, p.Call(p.Brokers[name], acl.Credentials{}, &protocol.UpdateSubscriptionRequest{Group: "g", Topic: "T", State: protocol.SubscriptionActive}))
 }
 
 func TestAReturningGroupKeepsWhatTheClusterKeepsNow(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*processes){
-		"a longer retention": func(p *processes) {
-			require.NoError(p.t, p.admin.UpdateTopic(p.t.Context(), "T", pocketmq.TopicUpdate{Retention: -1}))
+	for name, change := range map[string]func(*rig.Processes){
+		"a longer retention": func(p *rig.Processes) {
+			require.NoError(p.T, p.Admin.UpdateTopic(p.T.Context(), "T", pocketmq.TopicUpdate{Retention: -1}))
 		},
-		"a declared subscription":             func(p *processes) { require.NoError(p.t, p.admin.CreateSubscription(p.t.Context(), "g", "T")) },
-		"a consumer's subscription":           func(p *processes) { p.subscribeAt("a") },
-		"one that only a stopped group knows": func(p *processes) { p.subscribeAt("a"); p.stop("a") },
+		"a declared subscription":             func(p *rig.Processes) { require.NoError(p.T, p.Admin.CreateSubscription(p.T.Context(), "g", "T")) },
+		"a consumer's subscription":           func(p *rig.Processes) { subscribeAt(p, "a") },
+		"one that only a stopped group knows": func(p *rig.Processes) { subscribeAt(p, "a"); p.Stop("a") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				p := withShortTopic(t)
-				p.stop("b")
+				p.Stop("b")
 				change(p)
-				time.Sleep(pastRetention)
-				p.start("b")
-				time.Sleep(2 * pastRetention)
-				assert.EqualValues(t, 4, p.stored("b"))
+				time.Sleep(rig.PastRetention)
+				p.Start("b")
+				time.Sleep(2 * rig.PastRetention)
+				assert.EqualValues(t, 4, p.Stored("b"))
 			})
 		})
 	}
@@ -69,37 +70,37 @@ func TestAReturningGroupKeepsWhatTheClusterKeepsNow(t *testing.T) {
 
 func TestAReturningGroupDeletesOnceItHasHeardFromTheOthers(t *testing.T) {
 	t.Parallel()
-	for name, then := range map[string]func(*processes){
-		"a returns":    func(p *processes) { p.start("a") },
-		"a is removed": func(p *processes) { require.NoError(p.t, p.admin.RemoveBroker(p.t.Context(), "a")) },
+	for name, then := range map[string]func(*rig.Processes){
+		"a returns":    func(p *rig.Processes) { p.Start("a") },
+		"a is removed": func(p *rig.Processes) { require.NoError(p.T, p.Admin.RemoveBroker(p.T.Context(), "a")) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				p := withShortTopic(t)
-				p.stop("b")
-				p.stop("a")
-				p.start("b")
-				time.Sleep(pastRetention)
+				p.Stop("b")
+				p.Stop("a")
+				p.Start("b")
+				time.Sleep(rig.PastRetention)
 				then(p)
-				time.Sleep(pastRetention)
-				assert.Zero(t, p.stored("b"))
+				time.Sleep(rig.PastRetention)
+				assert.Zero(t, p.Stored("b"))
 			})
 		})
 	}
 }
 
 func TestALateDeletionOfAGroupEndsNoLaterSubscription(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		p := withShortTopic(t)
-		require.NoError(t, p.admin.CreateSubscription(t.Context(), "g", "T"))
-		p.stop("b")
-		require.NoError(t, p.admin.DeleteGroup(t.Context(), "g"))
+		require.NoError(t, p.Admin.CreateSubscription(t.Context(), "g", "T"))
+		p.Stop("b")
+		require.NoError(t, p.Admin.DeleteGroup(t.Context(), "g"))
 		time.Sleep(time.Second)
-		p.subscribeAt("a")
+		subscribeAt(p, "a")
 		time.Sleep(time.Second)
-		p.start("b")
-		time.Sleep(2 * pastRetention)
-		assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T", Backlog: 4}}, subscriptionsOf(t, p.admin, ""))
+		p.Start("b")
+		time.Sleep(2 * rig.PastRetention)
+		assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T", Backlog: 4}}, subscriptionsOf(t, p.Admin, ""))
 	})
 }
 
@@ -107,37 +108,37 @@ func TestALateDeletionSparesTheMessagesOfTheNextTopic(t *testing.T) {
 	t.Parallel()
 	for name, properties := range map[string]string{"plain": "", "delay level": "DELAY\x015\x02", "timer": "TIMER_DELAY_SEC\x0160\x02"} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				p := startProcesses(t, pocketmq.InMemory(), nil)
-				p.stop("b")
-				require.NoError(t, p.admin.DeleteTopic(t.Context(), "T"))
-				require.NoError(t, p.servers[0].Close())
+			rig.Bubble(t, func(t *testing.T) {
+				p := rig.StartProcesses(t, pocketmq.InMemory(), nil)
+				p.Stop("b")
+				require.NoError(t, p.Admin.DeleteTopic(t.Context(), "T"))
+				require.NoError(t, p.Servers[0].Close())
 				time.Sleep(time.Second)
 				send := &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "T", Body: []byte("x"), Properties: properties, BornTime: time.Now()}
-				require.NoError(t, p.call(p.start("b"), acl.Credentials{}, send))
-				p.startNameServer(0)
+				require.NoError(t, p.Call(p.Start("b"), acl.Credentials{}, send))
+				p.StartNameServer(0)
 				time.Sleep(2 * time.Minute)
-				assert.EqualValues(t, 1, p.stored("b"))
+				assert.EqualValues(t, 1, p.Stored("b"))
 			})
 		})
 	}
 }
 
 func TestAWaitingDeletionSparesARestoredBackup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p, backup := startProcesses(t, pocketmq.InMemory(), nil), filepath.Join(t.TempDir(), "backup")
-		p.sendTo("b", 4)
-		_, _, err := p.admin.Backup(t.Context(), backup, pocketmq.BackupOptions{})
+	rig.Bubble(t, func(t *testing.T) {
+		p, backup := rig.StartProcesses(t, pocketmq.InMemory(), nil), filepath.Join(t.TempDir(), "backup")
+		sendToProcess(p, "b", 4)
+		_, _, err := p.Admin.Backup(t.Context(), backup, pocketmq.BackupOptions{})
 		require.NoError(t, err)
-		p.stop("b")
-		require.NoError(t, p.admin.DeleteTopic(t.Context(), "T"))
+		p.Stop("b")
+		require.NoError(t, p.Admin.DeleteTopic(t.Context(), "T"))
 		time.Sleep(time.Minute)
-		dir := p.brokers["b"].Dir()
+		dir := p.Brokers["b"].Dir()
 		require.NoError(t, os.RemoveAll(dir))
 		require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join(backup, "b-0"))))
-		p.start("b")
+		p.Start("b")
 		time.Sleep(time.Minute)
-		assert.EqualValues(t, 4, p.stored("b"))
+		assert.EqualValues(t, 4, p.Stored("b"))
 	})
 }
 
@@ -145,36 +146,36 @@ func TestAMasterThatWaitsForItsSlavesLogCountsAsStopped(t *testing.T) {
 	t.Parallel()
 	for _, when := range []string{"before", "meanwhile", "a subscription that only the slave has"} {
 		t.Run(when, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				p := withShortTopic(t)
-				p.sendTo("a", 4)
-				keep := func() { require.NoError(t, p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: -1})) }
-				slave, subscribes := p.startMember("b", 1), when != "before" && when != "meanwhile"
+				sendToProcess(p, "a", 4)
+				keep := func() { require.NoError(t, p.Admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: -1})) }
+				slave, subscribes := p.StartMember("b", 1), when != "before" && when != "meanwhile"
 				if subscribes {
-					p.stop("a")
-					p.subscribeAt("b")
+					p.Stop("a")
+					subscribeAt(p, "b")
 				}
 				time.Sleep(10 * time.Second)
 				require.NoError(t, slave.Close())
-				p.stop("b")
+				p.Stop("b")
 				if when == "before" {
 					keep()
 				}
-				require.NoError(t, os.RemoveAll(p.brokers["b"].Dir()))
-				p.config.Topics = nil // only the slave has it
-				p.start("b")
+				require.NoError(t, os.RemoveAll(p.Brokers["b"].Dir()))
+				p.Config.Topics = nil // only the slave has it
+				p.Start("b")
 				if subscribes {
-					p.start("a")
+					p.Start("a")
 				}
 				time.Sleep(time.Second)
 				if when == "meanwhile" {
 					keep()
 				}
-				time.Sleep(pastRetention)
-				p.startMember("b", 1)
-				time.Sleep(2 * pastRetention)
-				assert.Equal(t, []int64{4, 4}, []int64{p.stored("a"), p.stored("b")})
-				stopped, err := p.admin.StoppedBrokers(t.Context())
+				time.Sleep(rig.PastRetention)
+				p.StartMember("b", 1)
+				time.Sleep(2 * rig.PastRetention)
+				assert.Equal(t, []int64{4, 4}, []int64{p.Stored("a"), p.Stored("b")})
+				stopped, err := p.Admin.StoppedBrokers(t.Context())
 				require.NoError(t, err)
 				assert.Empty(t, stopped)
 			})
@@ -183,68 +184,70 @@ func TestAMasterThatWaitsForItsSlavesLogCountsAsStopped(t *testing.T) {
 }
 
 func TestARevocationOutlastsANewKeyOfTheBrokers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := startProcesses(t, pocketmq.InMemory(), withAccounts)
-		app, old := p.createAccount("app", "Pub"), p.config
-		p.stop("b")
-		require.NoError(t, p.admin.DeleteAccount(t.Context(), "app"))
-		p.config.Credentials = acl.NewCredentials("root", "another-secret")
-		p.config.ACL = &acl.Config{Accounts: []acl.Account{{AccessKey: "root", SecretKey: p.config.Credentials.SecretKey, Admin: true}}}
-		require.ErrorContains(t, p.send(p.start("b"), app), "signed with another key")
-		p.stop("b")
-		p.config = old
-		assert.ErrorIs(t, p.send(p.start("b"), app), pocketmq.ErrAccessDenied)
+	rig.Bubble(t, func(t *testing.T) {
+		p := rig.StartProcesses(t, pocketmq.InMemory(), withAccounts)
+		app, old := p.CreateAccount("app", "Pub"), p.Config
+		p.Stop("b")
+		require.NoError(t, p.Admin.DeleteAccount(t.Context(), "app"))
+		p.Config.Credentials = acl.NewCredentials("root", "another-secret")
+		p.Config.ACL = &acl.Config{Accounts: []acl.Account{{AccessKey: "root", SecretKey: p.Config.Credentials.SecretKey, Admin: true}}}
+		require.ErrorContains(t, p.Send(p.Start("b"), app), "signed with another key")
+		p.Stop("b")
+		p.Config = old
+		assert.ErrorIs(t, p.Send(p.Start("b"), app), pocketmq.ErrAccessDenied)
 	})
 }
 
 // ns-0 alone holds the first change, and returns after the second.
 func TestALateChangeUndoesNoNewerOne(t *testing.T) {
 	t.Parallel()
-	retain := func(d time.Duration) func(*processes) error {
-		return func(p *processes) error {
-			return p.admin.UpdateTopic(p.t.Context(), "T", pocketmq.TopicUpdate{Retention: d})
+	retain := func(d time.Duration) func(*rig.Processes) error {
+		return func(p *rig.Processes) error {
+			return p.Admin.UpdateTopic(p.T.Context(), "T", pocketmq.TopicUpdate{Retention: d})
 		}
 	}
-	allow := func(action string) func(*processes) error {
-		return func(p *processes) error {
-			return p.admin.SetPermissions(p.t.Context(), "app", pocketmq.Permission{Resource: "Topic:T", Actions: []string{action}})
+	allow := func(action string) func(*rig.Processes) error {
+		return func(p *rig.Processes) error {
+			return p.Admin.SetPermissions(p.T.Context(), "app", pocketmq.Permission{Resource: "Topic:T", Actions: []string{action}})
 		}
 	}
 	for name, tt := range map[string]struct {
-		first, second func(*processes) error
-		check         func(p *processes, app acl.Credentials)
+		first, second func(*rig.Processes) error
+		check         func(p *rig.Processes, app acl.Credentials)
 	}{
-		"a retention": {retain(shortRetention), retain(-1), func(p *processes, _ acl.Credentials) { assert.EqualValues(p.t, 4, p.stored("b")) }},
-		"a revocation": {allow("Pub"), allow("Sub"), func(p *processes, app acl.Credentials) {
-			assert.ErrorIs(p.t, p.send(p.brokers["b"], app), pocketmq.ErrAccessDenied)
+		"a retention": {retain(rig.ShortRetention), retain(-1), func(p *rig.Processes, _ acl.Credentials) { assert.EqualValues(p.T, 4, p.Stored("b")) }},
+		"a revocation": {allow("Pub"), allow("Sub"), func(p *rig.Processes, app acl.Credentials) {
+			assert.ErrorIs(p.T, p.Send(p.Brokers["b"], app), pocketmq.ErrAccessDenied)
 		}},
 		"a deletion": {
-			func(p *processes) error { return p.admin.CreateGroup(p.t.Context(), pocketmq.GroupConfig{Name: "g"}) },
-			func(p *processes) error { // Admin would fail without ns-0
-				deletion := &protocol.DeleteGroupRequest{Group: "g"}
-				return errors.Join(p.call(p.brokers["a"], p.config.Credentials, deletion), p.call(p.brokers["b"], p.config.Credentials, deletion))
+			func(p *rig.Processes) error {
+				return p.Admin.CreateGroup(p.T.Context(), pocketmq.GroupConfig{Name: "g"})
 			},
-			func(p *processes, _ acl.Credentials) {
-				groups, err := p.admin.GroupConfigs(p.t.Context(), false)
-				require.NoError(p.t, err)
-				assert.Empty(p.t, groups)
+			func(p *rig.Processes) error { // Admin would fail without ns-0
+				deletion := &protocol.DeleteGroupRequest{Group: "g"}
+				return errors.Join(p.Call(p.Brokers["a"], p.Config.Credentials, deletion), p.Call(p.Brokers["b"], p.Config.Credentials, deletion))
+			},
+			func(p *rig.Processes, _ acl.Credentials) {
+				groups, err := p.Admin.GroupConfigs(p.T.Context(), false)
+				require.NoError(p.T, err)
+				assert.Empty(p.T, groups)
 			},
 		},
 	} {
-		for then, between := range map[string]func(*processes){
-			"":               func(*processes) {},
-			" and a restart": func(p *processes) { p.stop("b"); p.start("b") },
+		for then, between := range map[string]func(*rig.Processes){
+			"":               func(*rig.Processes) {},
+			" and a restart": func(p *rig.Processes) { p.Stop("b"); p.Start("b") },
 		} {
 			t.Run(name+then, func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { withAccounts(p); p.servers = make([]*pocketmq.NameServer, 2) })
-					app := p.createAccount("app", "Sub")
-					p.sendTo("b", 4)
-					p.returnWithoutNS0(func() error { return tt.first(p) }, func() {})
+				rig.Bubble(t, func(t *testing.T) {
+					p := rig.StartProcesses(t, pocketmq.InMemory(), func(p *rig.Processes) { withAccounts(p); p.Servers = make([]*pocketmq.NameServer, 2) })
+					app := p.CreateAccount("app", "Sub")
+					sendToProcess(p, "b", 4)
+					returnWithoutNS0(p, func() error { return tt.first(p) }, func() {})
 					require.NoError(t, tt.second(p))
 					between(p)
-					p.startNameServer(0)
-					time.Sleep(2 * pastRetention)
+					p.StartNameServer(0)
+					time.Sleep(2 * rig.PastRetention)
 					tt.check(p, app)
 				})
 			})
@@ -253,93 +256,93 @@ func TestALateChangeUndoesNoNewerOne(t *testing.T) {
 }
 
 // returnWithoutNS0 defers a change for b at ns-0 alone, and starts a and b with ns-1 alone.
-func (p *processes) returnWithoutNS0(change func() error, beforeB func()) {
-	p.stop("b")
-	require.NoError(p.t, p.servers[1].Close())
-	require.NoError(p.t, change())
-	p.stop("a")
-	require.NoError(p.t, p.servers[0].Close())
-	p.startNameServer(1)
-	p.start("a")
+func returnWithoutNS0(p *rig.Processes, change func() error, beforeB func()) {
+	p.Stop("b")
+	require.NoError(p.T, p.Servers[1].Close())
+	require.NoError(p.T, change())
+	p.Stop("a")
+	require.NoError(p.T, p.Servers[0].Close())
+	p.StartNameServer(1)
+	p.Start("a")
 	beforeB()
-	p.start("b")
+	p.Start("b")
 	time.Sleep(time.Second)
 }
 
-func twoNameServers(p *processes) { p.servers = make([]*pocketmq.NameServer, 2) }
+func twoNameServers(p *rig.Processes) { p.Servers = make([]*pocketmq.NameServer, 2) }
 
 func TestALateChangeUndoesNoNewerDeferredOne(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := startProcesses(t, pocketmq.InMemory(), twoNameServers)
-		p.sendTo("b", 4)
+	rig.Bubble(t, func(t *testing.T) {
+		p := rig.StartProcesses(t, pocketmq.InMemory(), twoNameServers)
+		sendToProcess(p, "b", 4)
 		retain := func(d time.Duration) error {
-			return p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: d})
+			return p.Admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: d})
 		}
-		p.returnWithoutNS0(func() error { return retain(shortRetention) }, func() { require.NoError(t, retain(-1)) })
-		p.startNameServer(0)
-		time.Sleep(2 * pastRetention)
-		assert.EqualValues(t, 4, p.stored("b"))
+		returnWithoutNS0(p, func() error { return retain(rig.ShortRetention) }, func() { require.NoError(t, retain(-1)) })
+		p.StartNameServer(0)
+		time.Sleep(2 * rig.PastRetention)
+		assert.EqualValues(t, 4, p.Stored("b"))
 	})
 }
 
 func TestALateDeletionOfAGroupSparesWhatItsConsumersBeganSince(t *testing.T) {
 	t.Parallel()
-	for name, use := range map[string]func(*processes){
-		"a subscription": func(p *processes) { p.subscribeAt("b") },
-		"a commit": func(p *processes) {
-			require.NoError(p.t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.UpdateGroupRequest{Config: protocol.DefaultGroupConfig("g")}))
-			require.NoError(p.t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T"}))
+	for name, use := range map[string]func(*rig.Processes){
+		"a subscription": func(p *rig.Processes) { subscribeAt(p, "b") },
+		"a commit": func(p *rig.Processes) {
+			require.NoError(p.T, p.Call(p.Brokers["b"], acl.Credentials{}, &protocol.UpdateGroupRequest{Config: protocol.DefaultGroupConfig("g")}))
+			require.NoError(p.T, p.Call(p.Brokers["b"], acl.Credentials{}, &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T"}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { twoNameServers(p); p.config.KeepUnconsumed = true })
-				p.returnWithoutNS0(func() error {
+			rig.Bubble(t, func(t *testing.T) {
+				p := rig.StartProcesses(t, pocketmq.InMemory(), func(p *rig.Processes) { twoNameServers(p); p.Config.KeepUnconsumed = true })
+				returnWithoutNS0(p, func() error {
 					deletion := &protocol.DeleteGroupRequest{Group: "g", CleanOffsets: true} // Admin would fail without ns-1
 					change, _ := json.Marshal(brokerlist.NewChange(deletion, false))
-					return p.call(p.brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
+					return p.Call(p.Brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
 				}, func() {})
-				p.stop("a") // so that it has no copy of the subscription
+				p.Stop("a") // so that it has no copy of the subscription
 				use(p)
-				p.sendTo("b", 4)
-				p.startNameServer(0)
+				sendToProcess(p, "b", 4)
+				p.StartNameServer(0)
 				time.Sleep(time.Minute)
-				p.start("a")
+				p.Start("a")
 				time.Sleep(time.Minute)
-				assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T", Backlog: 4}}, subscriptionsOf(t, p.admin, ""))
+				assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T", Backlog: 4}}, subscriptionsOf(t, p.Admin, ""))
 			})
 		})
 	}
 }
 
 func TestALateDeletionOfAGroupEndsAllButItsNewerSubscription(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		ctx, p := t.Context(), startProcesses(t, pocketmq.InMemory(), twoNameServers)
+	rig.Bubble(t, func(t *testing.T) {
+		ctx, p := t.Context(), rig.StartProcesses(t, pocketmq.InMemory(), twoNameServers)
 		commit := func(topic string, offset int64) {
-			require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: topic, Offset: offset}))
+			require.NoError(t, p.Call(p.Brokers["b"], acl.Credentials{}, &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: topic, Offset: offset}))
 		}
-		require.NoError(t, p.admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "old"}))
-		require.NoError(t, p.admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		require.NoError(t, p.Admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "old"}))
+		require.NoError(t, p.Admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
 		commit("old", 0)
 		time.Sleep(time.Second)
-		p.returnWithoutNS0(func() error {
+		returnWithoutNS0(p, func() error {
 			change, _ := json.Marshal(brokerlist.NewChange(&protocol.DeleteGroupRequest{Group: "g", CleanOffsets: true}, false))
-			return p.call(p.brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
+			return p.Call(p.Brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
 		}, func() {})
-		p.stop("a")
-		slave := p.startMember("b", 1)
-		p.subscribeAt("b")
-		p.sendTo("b", 4)
+		p.Stop("a")
+		slave := p.StartMember("b", 1)
+		subscribeAt(p, "b")
+		sendToProcess(p, "b", 4)
 		commit("T", 1)
 		time.Sleep(time.Minute)
-		p.startNameServer(0)
+		p.StartNameServer(0)
 		time.Sleep(time.Minute)
-		p.stop("b")
-		master := p.start("b")
+		p.Stop("b")
+		master := p.Start("b")
 		time.Sleep(time.Minute)
 
 		for _, b := range []*pocketmq.Broker{master, slave} {
-			conn, err := p.over.DialBroker(ctx, protocol.Dial{Node: "probe", Addr: b.Addr()})
+			conn, err := p.Transport.DialBroker(ctx, protocol.Dial{Node: "probe", Addr: b.Addr()})
 			require.NoError(t, err)
 			defer conn.Close()
 			all, err := conn.GetAllGroupConfig(ctx, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
@@ -364,21 +367,21 @@ func TestALateDeletionWarnsOfNewerMessagesInAnEndedSubscription(t *testing.T) {
 	} {
 		for _, newer := range []int{0, 1} {
 			t.Run(fmt.Sprintf("%T,%d", deletion, newer), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
-					var log lockedBuffer
-					p := startProcesses(t, pocketmq.InMemory(), func(p *processes) {
+				rig.Bubble(t, func(t *testing.T) {
+					var log rig.LockedBuffer
+					p := rig.StartProcesses(t, pocketmq.InMemory(), func(p *rig.Processes) {
 						twoNameServers(p)
-						p.config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+						p.Config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 					})
-					p.subscribeAt("b")
-					p.sendTo("b", 1)
+					subscribeAt(p, "b")
+					sendToProcess(p, "b", 1)
 					time.Sleep(time.Second)
-					p.returnWithoutNS0(func() error {
+					returnWithoutNS0(p, func() error {
 						change, _ := json.Marshal(brokerlist.NewChange(deletion, false))
-						return p.call(p.brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
+						return p.Call(p.Brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
 					}, func() {})
-					p.sendTo("b", newer)
-					p.startNameServer(0)
+					sendToProcess(p, "b", newer)
+					p.StartNameServer(0)
 					time.Sleep(time.Minute)
 					assert.Equal(t, newer, strings.Count(log.String(), "a late deletion ends a subscription"))
 				})
@@ -388,35 +391,35 @@ func TestALateDeletionWarnsOfNewerMessagesInAnEndedSubscription(t *testing.T) {
 }
 
 func TestAMasterWithANewDiskRepeatsNoAppliedChange(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := startProcesses(t, pocketmq.InMemory(), twoNameServers)
+	rig.Bubble(t, func(t *testing.T) {
+		p := rig.StartProcesses(t, pocketmq.InMemory(), twoNameServers)
 		retain := func(d time.Duration) {
-			require.NoError(t, p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: d}))
+			require.NoError(t, p.Admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: d}))
 		}
-		p.stop("b")
-		retain(shortRetention)
-		require.NoError(t, p.servers[0].Close()) // it still has that change
-		p.start("b")
-		slave := p.startMember("b", 1)
+		p.Stop("b")
+		retain(rig.ShortRetention)
+		require.NoError(t, p.Servers[0].Close()) // it still has that change
+		p.Start("b")
+		slave := p.StartMember("b", 1)
 		time.Sleep(time.Minute)
 		retain(-1)
-		p.sendTo("b", 4)
+		sendToProcess(p, "b", 4)
 		time.Sleep(10 * time.Second)
-		require.NoError(t, errors.Join(slave.Close(), p.brokers["a"].Close(), p.brokers["b"].Close(), p.servers[1].Close()))
-		require.NoError(t, os.RemoveAll(p.brokers["b"].Dir()))
-		p.startNameServer(0)
-		p.startMember("b", 1)
-		p.start("b")
-		p.start("a")
-		time.Sleep(2 * pastRetention)
-		assert.EqualValues(t, 4, p.stored("b"))
+		require.NoError(t, errors.Join(slave.Close(), p.Brokers["a"].Close(), p.Brokers["b"].Close(), p.Servers[1].Close()))
+		require.NoError(t, os.RemoveAll(p.Brokers["b"].Dir()))
+		p.StartNameServer(0)
+		p.StartMember("b", 1)
+		p.Start("b")
+		p.Start("a")
+		time.Sleep(2 * rig.PastRetention)
+		assert.EqualValues(t, 4, p.Stored("b"))
 	})
 }
 
 func TestABackupWaitsForTheChangesThatAGroupHasMissed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		groups := append(pair(0, pocketmq.BrokerConfig{}), pocketmq.BrokerGroup{Name: "broker-b"})
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups})
+	rig.Bubble(t, func(t *testing.T) {
+		groups := append(rig.Pair(0, pocketmq.BrokerConfig{}), pocketmq.BrokerGroup{Name: "broker-b"})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups})
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "X"}))
 		require.NoError(t, c.Kill("broker-b", 0))
 		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "X"))
@@ -424,7 +427,7 @@ func TestABackupWaitsForTheChangesThatAGroupHasMissed(t *testing.T) {
 		require.NoError(t, c.Restart(t.Context(), "broker-b", 0))
 		backup := t.TempDir()
 		require.NoError(t, c.Backup(t.Context(), backup))
-		topics, err := run(t, pocketmq.ClusterConfig{Dir: backup, Groups: groups}).Admin().Topics(t.Context())
+		topics, err := rig.Run(t, pocketmq.ClusterConfig{Dir: backup, Groups: groups}).Admin().Topics(t.Context())
 		require.NoError(t, err)
 		assert.NotContains(t, topics, "X")
 	})
@@ -434,22 +437,22 @@ func TestAMasterThatLacksMessagesOfItsSlaveWaitsForThem(t *testing.T) {
 	t.Parallel()
 	for _, loss := range []string{"a backup", "a power loss"} {
 		t.Run(loss, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				ctx, backup := t.Context(), t.TempDir()
-				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1},
-					Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication})})
-				mqtest.Publish(t, c, text("T", "1"))
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1},
+					Groups: rig.Pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication})})
+				mqtest.Publish(t, c, rig.Text("T", "1"))
 				require.NoError(t, c.Backup(ctx, backup))
 				time.Sleep(time.Minute)
-				mqtest.Publish(t, c, text("T", "2"), text("T", "3"))
+				mqtest.Publish(t, c, rig.Text("T", "2"), rig.Text("T", "3"))
 				require.NoError(t, errors.Join(c.PowerOff("broker-a", 0), c.Kill("broker-a", 1)))
 				if dir := c.Broker("broker-a", 0).Dir(); loss == "a backup" {
 					require.NoError(t, errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(filepath.Join(backup, "broker-a-0")))))
 				}
 				require.NoError(t, c.Restart(ctx, "broker-a", 0))
 				time.Sleep(5 * time.Second)
-				assert.ErrorContains(t, second(c.Admin().TopicStats(ctx, "T")), "start its slaves")
-				assert.Error(t, second(migrate.Export(ctx, migrate.Endpoint(c), io.Discard, migrate.Options{})))
+				assert.ErrorContains(t, rig.ErrorOf(c.Admin().TopicStats(ctx, "T")), "start its slaves")
+				assert.Error(t, rig.ErrorOf(migrate.Export(ctx, migrate.Endpoint(c), io.Discard, migrate.Options{})))
 				require.NoError(t, c.Restart(ctx, "broker-a", 1))
 				time.Sleep(40 * time.Second)
 				assert.Len(t, mqtest.Messages(t, c, "T"), 3)

@@ -12,10 +12,11 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/namesrv/brokerlist"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func twoBrokerGroups(t *testing.T) *pocketmq.Cluster {
-	return run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}})
+	return rig.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}})
 }
 
 // startBeside starts a broker outside a cluster that uses its name servers.
@@ -38,7 +39,7 @@ func retriesAt(t *testing.T, c *pocketmq.Cluster, b *pocketmq.Broker) int {
 }
 
 func TestAnUpdateReachesABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
 		c.Links().Drop("broker-a/0", "ns-0")
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T"}))
@@ -53,7 +54,7 @@ func TestAnUpdateReachesABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
 }
 
 func TestAnUpdateReachesAnUnresponsiveBrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
 		c.Links().Drop("broker-a/0", "ns-0")
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T"}))
@@ -69,7 +70,7 @@ func TestAnUpdateReachesAnUnresponsiveBrokerThatIsMissingFromTheTopicsRoute(t *t
 }
 
 func TestAnUnreachableBrokerWithoutTheTopicFailsNoUpdate(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", Brokers: []string{"broker-a"}}))
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
@@ -84,27 +85,27 @@ func TestAnUnreachableBrokerWithoutTheTopicFailsNoUpdate(t *testing.T) {
 }
 
 func TestQueriesAndResetsReachABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
 		c.Links().Drop("broker-a/0", "ns-0")
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
 		send := &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "T", Body: []byte("x"), BornTime: time.Now()}
-		require.NoError(t, callAs(t, c.Transport(), c.Broker("broker-a", 0), acl.Credentials{}, send))
+		require.NoError(t, rig.CallAs(t, c.Transport(), c.Broker("broker-a", 0), acl.Credentials{}, send))
 		stats, err := c.Admin().TopicStats(ctx, "T")
 		require.NoError(t, err)
-		assert.EqualValues(t, 1, stats[queue("T", "broker-a", 0)].MaxOffset)
+		assert.EqualValues(t, 1, stats[rig.Queue("T", "broker-a", 0)].MaxOffset)
 		require.NoError(t, c.Admin().SkipBacklog(ctx, "g", "T"))
 		c.Links().HealAll()
 		time.Sleep(time.Minute)
 		offsets, err := c.Admin().Offsets(ctx, "g", "T")
 		require.NoError(t, err)
-		assert.EqualValues(t, 1, offsets[queue("T", "broker-a", 0)])
+		assert.EqualValues(t, 1, offsets[rig.Queue("T", "broker-a", 0)])
 	})
 }
 
 func TestAnAddedGroupInheritsNothingThatOnlyTheNameServersKnowToBeDeleted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
 		startBeside(t, c, "outside")
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
@@ -117,34 +118,34 @@ func TestAnAddedGroupInheritsNothingThatOnlyTheNameServersKnowToBeDeleted(t *tes
 }
 
 func TestANewGroupCopiesNoSettingsThatItHasDeletedMeanwhile(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)
 		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
-		fault := c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: errTrial})
+		fault := c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: rig.ErrTrial})
 		b := startBeside(t, c, "outside")
-		require.NoError(t, callAs(t, c.Transport(), b, acl.Credentials{}, &protocol.DeleteGroupRequest{Group: "g"})) // the others are next
+		require.NoError(t, rig.CallAs(t, c.Transport(), b, acl.Credentials{}, &protocol.DeleteGroupRequest{Group: "g"})) // the others are next
 		fault.Remove()
-		require.NoError(t, callAs(t, c.Transport(), b, acl.Credentials{}, &protocol.CatchUpRequest{List: []byte(`{"broker-a":{}}`)}))
+		require.NoError(t, rig.CallAs(t, c.Transport(), b, acl.Credentials{}, &protocol.CatchUpRequest{List: []byte(`{"broker-a":{}}`)}))
 		time.Sleep(time.Minute)
 		assert.NotEqual(t, 99, retriesAt(t, c, b))
 	})
 }
 
 func TestALateDeclarationUndoesNoNewerDeletionAtAnotherGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := startProcesses(t, pocketmq.InMemory(), nil)
+	rig.Bubble(t, func(t *testing.T) {
+		p := rig.StartProcesses(t, pocketmq.InMemory(), nil)
 		update := func(state protocol.SubscriptionState) *protocol.UpdateSubscriptionRequest {
 			return &protocol.UpdateSubscriptionRequest{Group: "g", Topic: "T", State: state}
 		}
-		p.stop("b")
-		require.NoError(t, p.call(p.brokers["a"], acl.Credentials{}, update(protocol.SubscriptionDeclared)))
+		p.Stop("b")
+		require.NoError(t, p.Call(p.Brokers["a"], acl.Credentials{}, update(protocol.SubscriptionDeclared)))
 		change, _ := json.Marshal(brokerlist.NewChange(update(protocol.SubscriptionDeclared), false))
-		require.NoError(t, p.call(p.brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change}))
+		require.NoError(t, p.Call(p.Brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change}))
 		time.Sleep(time.Second)
-		require.NoError(t, p.call(p.brokers["a"], acl.Credentials{}, update(protocol.SubscriptionDeleted))) // b is next
+		require.NoError(t, p.Call(p.Brokers["a"], acl.Credentials{}, update(protocol.SubscriptionDeleted))) // b is next
 		time.Sleep(time.Second)
-		p.start("b")
+		p.Start("b")
 		time.Sleep(time.Minute)
-		assert.Empty(t, subscriptionsOf(t, p.admin, ""))
+		assert.Empty(t, subscriptionsOf(t, p.Admin, ""))
 	})
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var (
@@ -106,7 +107,7 @@ func crashOnce(t *testing.T, rnd *rand.Rand, dir string, flush pocketmq.FlushMod
 			rest, _ := io.ReadAll(in)
 			t.Fatalf("%s: child says %q\n%s\n%s", what, line, rest, stderr.String())
 		}
-		mq := queue("T", "broker-a", q)
+		mq := rig.Queue("T", "broker-a", q)
 		if acked[mq] == nil {
 			acked[mq] = make(map[int64]string)
 		}
@@ -130,17 +131,17 @@ func crashOnce(t *testing.T, rnd *rand.Rand, dir string, flush pocketmq.FlushMod
 
 func verifyCrash(t *testing.T, dir string, flush pocketmq.FlushMode, acked map[pocketmq.MessageQueue]map[int64]string, what string) {
 	t.Helper()
-	c, err := startCluster(t.Context(), t, crashConfig(dir, flush))
+	c, err := rig.StartCluster(t.Context(), t, crashConfig(dir, flush))
 	require.NoError(t, err, what)
 	assert.NoError(t, c.Broker("broker-a", 0).Check(t.Context()), what)
 	for q, offsets := range acked {
-		content := queueContent(t, c, q) // requires dense offsets
+		content := rig.QueueContent(t, c, q) // requires dense offsets
 		for offset, id := range offsets {
 			switch {
 			case offset >= int64(len(content)):
 				t.Fatalf("%s: acknowledged message %s of %v is lost: offset %d of %d", what, id, q, offset, len(content))
-			case content[offset].id != id:
-				t.Fatalf("%s: %v has message %s at offset %d, acknowledged was %s", what, q, content[offset].id, offset, id)
+			case content[offset].ID != id:
+				t.Fatalf("%s: %v has message %s at offset %d, acknowledged was %s", what, q, content[offset].ID, offset, id)
 			}
 		}
 	}
@@ -156,7 +157,7 @@ func TestCrashChild(t *testing.T) {
 		return // not in a child
 	}
 	ctx := context.Background()
-	c, err := startCluster(ctx, t, crashConfig(dir, flush))
+	c, err := rig.StartCluster(ctx, t, crashConfig(dir, flush))
 	require.NoError(t, err)
 	p, err := c.StartProducer(ctx, pocketmq.ProducerConfig{})
 	require.NoError(t, err)
@@ -170,11 +171,11 @@ func TestCrashChild(t *testing.T) {
 				if i == 0 { // batches
 					batch := make([]*pocketmq.Message, 1+n%20)
 					for j := range batch {
-						batch[j] = text("T", "%d %d %d %s", i, n, j, strings.Repeat("x", n%50))
+						batch[j] = rig.Text("T", "%d %d %d %s", i, n, j, strings.Repeat("x", n%50))
 					}
 					res, err = p.SendBatch(ctx, batch)
 				} else {
-					res, err = p.Send(ctx, text("T", "%d %d %s", i, n, strings.Repeat("x", n%500)))
+					res, err = p.Send(ctx, rig.Text("T", "%d %d %s", i, n, strings.Repeat("x", n%500)))
 				}
 				if err != nil {
 					failed <- err

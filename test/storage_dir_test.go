@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestRelativeDirsSurviveChdir(t *testing.T) {
@@ -25,17 +26,17 @@ func TestRelativeDirsSurviveChdir(t *testing.T) {
 		"cluster": {"broker-b-0/FORMAT", func(t *testing.T, chdir func()) {
 			abs, err := filepath.Abs("data")
 			require.NoError(t, err)
-			cfg := pocketmq.ClusterConfig{Dir: "data", Topics: topics, Groups: pair(0, pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10})}
-			c := run(t, cfg)
+			cfg := pocketmq.ClusterConfig{Dir: "data", Topics: topics, Groups: rig.Pair(0, pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10})}
+			c := rig.Run(t, cfg)
 			chdir()
-			replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 200)
+			rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 200)
 			require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-b"}))
-			stop(t, c)
+			rig.Stop(t, c)
 			cfg.Dir = abs
-			assert.Equal(t, counted(200), contentAt(t, run(t, cfg), 0))
+			assert.Equal(t, rig.NumbersInOrder(200), rig.ContentAt(t, rig.Run(t, cfg), 0))
 		}},
 		"broker": {"config/topics.json", func(t *testing.T, chdir func()) {
-			c := run(t, pocketmq.ClusterConfig{})
+			c := rig.Run(t, pocketmq.ClusterConfig{})
 			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Name: "b", Dir: "data", Topics: topics, NameServers: c.NameServerAddrs(), Transport: c.Transport()})
 			require.NoError(t, err)
 			chdir()
@@ -56,19 +57,19 @@ func TestRelativeDirsSurviveChdir(t *testing.T) {
 			require.NoError(t, err)
 		}},
 		"consumer": {"*/g/offsets.json", func(t *testing.T, chdir func()) {
-			c := run(t, pocketmq.ClusterConfig{Topics: topics})
-			co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, OffsetDir: "data", Subscriptions: all("T"), Handler: new(inbox).handler("c")})
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: topics})
+			co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, OffsetDir: "data", Subscriptions: rig.All("T"), Handler: new(rig.Inbox).Handler("c")})
 			chdir()
-			replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+			rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
 			time.Sleep(time.Second)
 			require.NoError(t, co.Close())
 		}},
 		"pull consumer": {"*/g/offsets.json", func(t *testing.T, chdir func()) {
-			c := run(t, pocketmq.ClusterConfig{Topics: topics})
-			co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, OffsetDir: "data", Subscriptions: all("T")})
+			c := rig.Run(t, pocketmq.ClusterConfig{Topics: topics})
+			co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Model: pocketmq.Broadcasting, OffsetDir: "data", Subscriptions: rig.All("T")})
 			require.NoError(t, err)
 			chdir()
-			replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+			rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
 			_, err = co.Poll(t.Context())
 			require.NoError(t, err)
 			require.NoError(t, co.Commit(t.Context()))

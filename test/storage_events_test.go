@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // storeEvents are the events of a cluster that are about its stores.
@@ -28,17 +29,17 @@ func storeEvents(list []pocketmq.Event) (some []pocketmq.Event) {
 }
 
 func TestEventsReportAFullDiskAndDeletionsForSpace(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var free atomic.Int64
 		free.Store(1 << 40)
-		var log eventLog
+		var log rig.EventLog
 		cfg := oneQueue(t, pocketmq.BrokerConfig{
 			CommitLogFileSize: 4 << 10, MinFreeBytes: 10 << 10,
 			FreeBytes: func(string) (int64, error) { return free.Load(), nil },
 		})
-		cfg.OnEvent = log.add
-		c := run(t, cfg)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		cfg.OnEvent = log.Add
+		c := rig.Run(t, cfg)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 100, 0)
 		time.Sleep(5 * time.Second) // between two checks of the disk
 		free.Store(40<<10 - 5000)
@@ -50,7 +51,7 @@ func TestEventsReportAFullDiskAndDeletionsForSpace(t *testing.T) {
 		synctest.Wait()
 		min := c.Broker("broker-a", 0).Status().MinPosition
 		require.Greater(t, min, int64(1))
-		events := storeEvents(log.all())
+		events := storeEvents(log.All())
 		require.NotEmpty(t, events)
 		deleted, ok := events[0].(pocketmq.MessagesDeleted)
 		require.True(t, ok, "%#v", events)
@@ -65,16 +66,16 @@ func TestEventsReportAFullDiskAndDeletionsForSpace(t *testing.T) {
 		repaired, ok := events[len(events)-1].(pocketmq.StoreRepaired)
 		require.True(t, ok, "%#v", events)
 		assert.Zero(t, repaired.Cut)
-		check(t, c)
+		rig.Check(t, c)
 	})
 }
 
 func TestEventsReportCorruption(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var log eventLog
+	rig.Bubble(t, func(t *testing.T) {
+		var log rig.EventLog
 		cfg := oneQueue(t, pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10})
-		cfg.OnEvent = log.add
-		c, err := startCluster(t.Context(), t, cfg) // mqtest would report the corruption
+		cfg.OnEvent = log.Add
+		c, err := rig.StartCluster(t.Context(), t, cfg) // mqtest would report the corruption
 		require.NoError(t, err)
 		defer func() { assert.NoError(t, c.Close()) }()
 		p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{})
@@ -95,18 +96,18 @@ func TestEventsReportCorruption(t *testing.T) {
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		b = c.Broker("broker-a", 0)
 		require.NoError(t, b.Status().Damage)
-		require.Empty(t, storeEvents(log.all()))
+		require.Empty(t, storeEvents(log.All()))
 		base, err := strconv.ParseInt(filepath.Base(filepath.Dir(segments[1])), 10, 64)
 		require.NoError(t, err)
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		corrupt := base - 1
-		for resp, err := pull(t.Context(), conn, corrupt, "*"); err == nil; resp, err = pull(t.Context(), conn, corrupt, "*") {
+		for resp, err := rig.LongPoll(t.Context(), conn, corrupt, "*"); err == nil; resp, err = rig.LongPoll(t.Context(), conn, corrupt, "*") {
 			require.NotEmpty(t, resp.Records, "the intact records before it are served")
 			corrupt = resp.NextBeginOffset
 		}
 		require.Greater(t, corrupt, base-1)
 		for range 3 {
-			_, err = pull(t.Context(), conn, corrupt, "*")
+			_, err = rig.LongPoll(t.Context(), conn, corrupt, "*")
 			require.Error(t, err)
 		}
 		synctest.Wait()
@@ -116,7 +117,7 @@ func TestEventsReportCorruption(t *testing.T) {
 		if assert.Error(t, st.Damage) {
 			assert.ErrorContains(t, st.Damage, segments[1])
 		}
-		events := storeEvents(log.all())
+		events := storeEvents(log.All())
 		require.Len(t, events, 1)
 		found, ok := events[0].(pocketmq.DamageFound)
 		require.True(t, ok, "%#v", events)
@@ -126,7 +127,7 @@ func TestEventsReportCorruption(t *testing.T) {
 		spoil(segments[len(segments)-1], -5)
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		synctest.Wait()
-		events = storeEvents(log.all())
+		events = storeEvents(log.All())
 		require.Len(t, events, 2)
 		fenced, ok := events[1].(pocketmq.StoreFenced)
 		require.True(t, ok, "%#v", events)
@@ -137,7 +138,7 @@ func TestEventsReportCorruption(t *testing.T) {
 }
 
 func TestABrokerWhoseFreeBytesHangsCloses(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		release := make(chan struct{})
 		var hang atomic.Bool
 		cfg := oneQueue(t, pocketmq.BrokerConfig{FreeBytes: func(string) (int64, error) {
@@ -146,7 +147,7 @@ func TestABrokerWhoseFreeBytesHangsCloses(t *testing.T) {
 			}
 			return 1 << 40, nil
 		}})
-		c := run(t, cfg)
+		c := rig.Run(t, cfg)
 		b := c.Broker("broker-a", 0)
 		hang.Store(true)
 		time.Sleep(20 * time.Second)
@@ -160,7 +161,7 @@ func TestABrokerWhoseFreeBytesHangsCloses(t *testing.T) {
 }
 
 func TestFreeBytesNeedsAPersistentDirectory(t *testing.T) {
-	_, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{
+	_, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{
 		Name: "broker-a", Config: pocketmq.BrokerConfig{FreeBytes: func(string) (int64, error) { return 0, errors.New("x") }},
 	}}})
 	require.ErrorIs(t, err, pocketmq.ErrInvalidConfig)

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // inOwnProcess runs the test in a process of its own, because it changes limits
@@ -49,21 +50,21 @@ func TestFailedWriteIsReportedEverywhere(t *testing.T) {
 		return
 	}
 	fenced := make(chan pocketmq.StoreFenced, 10)
-	c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, OnEvent: func(e pocketmq.Event) {
+	c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, OnEvent: func(e pocketmq.Event) {
 		if e, ok := e.(pocketmq.StoreFenced); ok {
 			fenced <- e
 		}
 	}})
 	b := c.Broker("broker-a", 0)
 	require.NoError(t, b.Status().Err)
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	limitFiles(t, 100_000)
 	var err error
 	acked := 0
 	for err == nil {
-		if _, err = p.Send(ctx, text("T", "%s", strings.Repeat("x", 1000))); err == nil {
+		if _, err = p.Send(ctx, rig.Text("T", "%s", strings.Repeat("x", 1000))); err == nil {
 			acked++
 		}
 	}
@@ -82,16 +83,16 @@ func TestFailedWriteIsReportedEverywhere(t *testing.T) {
 	assert.ErrorIs(t, st.Err, syscall.EFBIG)
 	assert.False(t, st.Writable)
 	assert.NotEmpty(t, st.Reason)
-	_, err = p.Send(ctx, text("T", "late"))
+	_, err = p.Send(ctx, rig.Text("T", "late"))
 	assert.ErrorIs(t, err, pocketmq.ErrFenced, "it stays so")
-	assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), acked, "reads continue")
+	assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), acked, "reads continue")
 
-	check(t, c)
+	rig.Check(t, c)
 	require.NoError(t, b.Close())
 	require.NoError(t, c.Restart(ctx, "broker-a", 0))
 	assert.NoError(t, c.Broker("broker-a", 0).Status().Err)
-	assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), acked)
-	_, err = p.Send(ctx, text("T", "again"))
+	assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), acked)
+	_, err = p.Send(ctx, rig.Text("T", "again"))
 	assert.NoError(t, err)
 	assert.Empty(t, fenced, "one event")
 }
@@ -110,15 +111,15 @@ func TestAFencedBrokerRecoversWhenThereIsSpace(t *testing.T) {
 					events <- e
 				}
 			}
-			c := run(t, cfg)
-			p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
-			var in inbox
-			consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c"), From: pocketmq.FromFirstOffset})
+			c := rig.Run(t, cfg)
+			p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+			var in rig.Inbox
+			rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c"), From: pocketmq.FromFirstOffset})
 			acked := map[string]bool{}
 			send := func(n int) {
 				for range n {
 					body := fmt.Sprint(len(acked), strings.Repeat("x", 1000))
-					if _, err := p.Send(t.Context(), text("T", "%s", body)); err == nil {
+					if _, err := p.Send(t.Context(), rig.Text("T", "%s", body)); err == nil {
 						acked[body] = true
 					}
 				}
@@ -139,8 +140,8 @@ func TestAFencedBrokerRecoversWhenThereIsSpace(t *testing.T) {
 			assert.Len(t, acked, before+100)
 			time.Sleep(time.Minute)
 			got := map[string]int{}
-			for _, a := range in.arrivals() {
-				got[string(a.msg.Body)]++
+			for _, a := range in.Arrivals() {
+				got[string(a.Msg.Body)]++
 			}
 			for body := range acked {
 				assert.Equal(t, 1, got[body], body[:4])
@@ -148,7 +149,7 @@ func TestAFencedBrokerRecoversWhenThereIsSpace(t *testing.T) {
 			require.Len(t, events, 2)
 			require.IsType(t, pocketmq.StoreFenced{}, <-events)
 			require.IsType(t, pocketmq.StoreRepaired{}, <-events)
-			stop(t, c)
+			rig.Stop(t, c)
 		})
 	}
 }
@@ -169,7 +170,7 @@ func TestABrokerWithoutHandlesReportsItAndIsRepairedByARestart(t *testing.T) {
 		}
 	}
 	fenced := make(chan pocketmq.StoreFenced, 10)
-	c := run(t, pocketmq.ClusterConfig{
+	c := rig.Run(t, pocketmq.ClusterConfig{
 		Dir: t.TempDir(), Topics: map[string]int{"T": 1},
 		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{CommitLogFileSize: 4096}}},
 		OnEvent: func(e pocketmq.Event) {
@@ -179,12 +180,12 @@ func TestABrokerWithoutHandlesReportsItAndIsRepairedByARestart(t *testing.T) {
 		},
 	})
 	b := c.Broker("broker-a", 0)
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	acked := 0
 	send := func() (err error) {
-		if _, err = p.Send(ctx, text("T", "%s", strings.Repeat("x", 300))); err == nil {
+		if _, err = p.Send(ctx, rig.Text("T", "%s", strings.Repeat("x", 300))); err == nil {
 			acked++
 		}
 		return err
@@ -209,15 +210,15 @@ func TestABrokerWithoutHandlesReportsItAndIsRepairedByARestart(t *testing.T) {
 	case <-ctx.Done():
 		t.Error("no StoreFenced event")
 	}
-	assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), acked, "reads continue")
-	check(t, c)
+	assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), acked, "reads continue")
+	rig.Check(t, c)
 	require.NoError(t, b.Close())
 	require.NoError(t, c.Restart(ctx, "broker-a", 0))
 	assert.NoError(t, c.Broker("broker-a", 0).Status().Err)
 	for range 30 {
 		require.NoError(t, send())
 	}
-	assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), acked)
+	assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), acked)
 }
 
 func TestABrokerRecoversFromALackOfFileDescriptors(t *testing.T) {
@@ -225,21 +226,21 @@ func TestABrokerRecoversFromALackOfFileDescriptors(t *testing.T) {
 		return
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(0, pocketmq.BrokerConfig{CommitLogFileSize: 4096})})
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
-		replicated(t, p, 0, 1)
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: rig.Pair(0, pocketmq.BrokerConfig{CommitLogFileSize: 4096})})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		rig.SendNumbers(t, p, 0, 1)
 		var limit syscall.Rlimit
 		require.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 		require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: limit.Max}))
 		acked, err := 0, error(nil)
 		for ; err == nil; acked++ {
-			_, err = p.Send(t.Context(), text("T", "%d", acked+1))
+			_, err = p.Send(t.Context(), rig.Text("T", "%d", acked+1))
 		}
 		time.Sleep(15 * time.Second) // a repair fails meanwhile
 		require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
 		require.ErrorIs(t, err, pocketmq.ErrFenced)
 		time.Sleep(11 * time.Second)
-		replicated(t, p, acked, 50)
-		assert.Equal(t, counted(acked+50), contentAt(t, c, 0))
+		rig.SendNumbers(t, p, acked, 50)
+		assert.Equal(t, rig.NumbersInOrder(acked+50), rig.ContentAt(t, c, 0))
 	})
 }

@@ -12,12 +12,13 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestChangesOfLargeTablesSurviveALossOfPowerAndAreCompactedOnClose(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		ctx := t.Context()
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: growthTopics(150), Groups: syncFlush()})
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: growthTopics(150), Groups: syncFlush()})
 		for i := range 60 {
 			require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: fmt.Sprintf("%0100d", i)}))
 		}
@@ -28,7 +29,7 @@ func TestChangesOfLargeTablesSurviveALossOfPowerAndAreCompactedOnClose(t *testin
 		require.NoError(t, c.Admin().DeleteTopic(ctx, "deleted"))
 		require.NoError(t, c.Admin().DeleteGroup(ctx, "deleted"))
 		tables := func() []any {
-			conn := dial(t, c, "broker-a")
+			conn := rig.Dial(t, c, "broker-a")
 			topics, err := conn.GetAllTopicConfig(ctx, &protocol.GetAllTopicConfigRequest{})
 			require.NoError(t, err)
 			groups, err := conn.GetAllGroupConfig(ctx, &protocol.GetAllGroupConfigRequest{})
@@ -55,19 +56,11 @@ func TestChangesOfLargeTablesSurviveALossOfPowerAndAreCompactedOnClose(t *testin
 	})
 }
 
-// journaledTopics adds topics until a broker journals its changes of topics.
-func journaledTopics(topics map[string]int) map[string]int {
-	for i := range 50 {
-		topics[fmt.Sprintf("%0120d", i)] = 1
-	}
-	return topics
-}
-
 func TestTheChangesOfALostJournalAreRestoredFromTheSlave(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: journaledTopics(map[string]int{"T": 1}), Dir: t.TempDir()})
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
-		configure(t, c)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Pair(1, pocketmq.BrokerConfig{}), Topics: rig.JournaledTopics(map[string]int{"T": 1}), Dir: t.TempDir()})
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+		rig.Configure(t, c)
 		time.Sleep(10 * time.Second)
 		file := filepath.Join(c.Broker("broker-a", 0).Dir(), "config", "topics.json")
 		require.NoError(t, c.Kill("broker-a", 0))
@@ -78,8 +71,8 @@ func TestTheChangesOfALostJournalAreRestoredFromTheSlave(t *testing.T) {
 			require.NoError(t, os.Remove(file+suffix))
 		}
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		awaitGroup(t, c)
+		rig.AwaitGroup(t, c)
 		time.Sleep(10 * time.Second)
-		requireConfigured(t, c)
+		rig.RequireConfigured(t, c)
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // masterMetadata is the part of a master's tables that these tests change.
@@ -26,7 +27,7 @@ type masterMetadata struct {
 // metadataAtMaster returns the entries of the master's tables that have one of the names.
 func metadataAtMaster(t *testing.T, c *pocketmq.Cluster, names ...string) masterMetadata {
 	t.Helper()
-	m, conn := masterMetadata{map[string]int{}, map[string]int{}, map[string]int64{}}, masterTables(t, c)
+	m, conn := masterMetadata{map[string]int{}, map[string]int{}, map[string]int64{}}, rig.MasterTables(t, c)
 	topics, err := conn.GetAllTopicConfig(t.Context(), &protocol.GetAllTopicConfigRequest{})
 	require.NoError(t, err)
 	for _, topic := range topics.Topics {
@@ -78,13 +79,13 @@ func TestPowerOffLosesAConfigWriteUntilItIsSynced(t *testing.T) {
 		"journal synced":                  {true, 4500 * time.Millisecond, (*pocketmq.Cluster).PowerOff, true, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				topics := map[string]int{"T": 1}
 				if x.journal {
-					topics = journaledTopics(topics)
+					topics = rig.JournaledTopics(topics)
 				}
-				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: topics})
-				conn := dial(t, c, "broker-a")
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: topics})
+				conn := rig.Dial(t, c, "broker-a")
 				put := func(queues int) error {
 					_, err := protocol.Call(t.Context(), conn.(protocol.Handler), &protocol.CreateTopicRequest{
 						Config: protocol.TopicConfig{Name: "U", ReadQueues: queues, WriteQueues: queues, Perm: protocol.PermRead | protocol.PermWrite},
@@ -115,7 +116,7 @@ func TestPowerOffLosesAConfigWriteUntilItIsSynced(t *testing.T) {
 // The power fails immediately after each change, so no periodic save helps.
 func TestEachAcknowledgedMetadataChangeSurvivesPowerOff(t *testing.T) {
 	t.Parallel()
-	failover := pair(2, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, Flush: pocketmq.SyncFlush})
+	failover := rig.Pair(2, pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, Flush: pocketmq.SyncFlush})
 	for name, x := range map[string]struct {
 		groups []pocketmq.BrokerGroup
 		cycle  func(*testing.T, *pocketmq.Cluster)
@@ -142,14 +143,14 @@ func TestEachAcknowledgedMetadataChangeSurvivesPowerOff(t *testing.T) {
 	} {
 		for _, journals := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/journals=%t", name, journals), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				rig.Bubble(t, func(t *testing.T) {
 					ctx, topics := t.Context(), map[string]int{"T": 1}
 					if journals {
-						topics = journaledTopics(topics)
+						topics = rig.JournaledTopics(topics)
 					}
-					c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: x.groups, Topics: topics, Timings: pocketmq.Timings{SlaveSync: time.Hour}})
-					a, q := c.Admin(), queue("T", "broker-a", 0)
-					replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+					c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: x.groups, Topics: topics, Timings: pocketmq.Timings{SlaveSync: time.Hour}})
+					a, q := c.Admin(), rig.Queue("T", "broker-a", 0)
+					rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
 					for i := 0; journals && i < 40; i++ {
 						filler := fmt.Sprintf("%0120d", i)
 						require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: filler}))
@@ -188,7 +189,7 @@ func TestEachAcknowledgedMetadataChangeSurvivesPowerOff(t *testing.T) {
 						require.Equal(t, want, metadataAtMaster(t, c, "U", "g", "h"), "change %d", i)
 						if x.groups[0].Config.Failover {
 							require.Greater(t, c.Master("broker-a").Status().Epoch, epoch, "change %d", i)
-							awaitGroup(t, c)
+							rig.AwaitGroup(t, c)
 						}
 						time.Sleep(5 * time.Second) // for the routes
 					}
@@ -201,16 +202,16 @@ func TestEachAcknowledgedMetadataChangeSurvivesPowerOff(t *testing.T) {
 // A change that is only in memory must not be reported as complete.
 func TestAnOffsetChangeThatCannotBeSavedFails(t *testing.T) {
 	t.Parallel()
-	q := queue("T", "broker-a", 0)
+	q := rig.Queue("T", "broker-a", 0)
 	for group, change := range map[string]func(*testing.T, *pocketmq.Admin) error{
 		"reset": func(t *testing.T, a *pocketmq.Admin) error { return a.SetOffset(t.Context(), "reset", q, 5) },
 		"clone": func(t *testing.T, a *pocketmq.Admin) error { return a.CloneOffsets(t.Context(), "g", "clone", "T") },
 	} {
 		t.Run(group, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := durable(t, syncFlush())
-				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
-				configure(t, c)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.RunDurable(t, syncFlush())
+				rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+				rig.Configure(t, c)
 				require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: group}))
 				require.NoError(t, c.FullDisk("broker-a", 0, true))
 				assert.ErrorContains(t, change(t, c.Admin()), "not saved")
@@ -228,18 +229,18 @@ func TestAnOffsetChangeThatCannotBeSavedFails(t *testing.T) {
 func TestALostTailIsNoticedAfterAStartOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := durable(t, nil)
+		c := rig.RunDurable(t, nil)
 		require.NoError(t, c.Broker("broker-a", 0).Close())
 		require.NoError(t, c.FullDisk("broker-a", 0, true))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		require.NoError(t, c.FullDisk("broker-a", 0, false))
 		time.Sleep(time.Minute)
 
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "b", Model: pocketmq.Broadcasting, Subscriptions: all("T"), Handler: in.handler("")})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "b", Model: pocketmq.Broadcasting, Subscriptions: rig.All("T"), Handler: in.Handler("")})
 		loseTail(t, c, func() {})
 		time.Sleep(time.Minute)
-		assert.Equal(t, numbers(40), in.bodies())
+		assert.Equal(t, rig.Numbers(40), in.Bodies())
 	})
 }
 
@@ -247,15 +248,15 @@ func TestALostTailIsNoticedAfterAStartOnAFullDisk(t *testing.T) {
 func TestTimersSurviveAPowerOffThatLosesTheirSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: syncFlush(), Topics: map[string]int{"T": 1, "filler": 1}})
-		p, q := producer(t, c, pocketmq.ProducerConfig{}), queue("T", "broker-a", 0)
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: syncFlush(), Topics: map[string]int{"T": 1, "filler": 1}})
+		p, q := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Queue("T", "broker-a", 0)
 		snapshot := filepath.Join(c.Broker("broker-a", 0).Dir(), "state", "snapshot")
 		for i, closed := range []bool{false, true} {
 			if closed { // leaves a snapshot for the next one to replace
 				require.NoError(t, c.Broker("broker-a", 0).Close())
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 			}
-			m := text("T", "%d", i)
+			m := rig.Text("T", "%d", i)
 			m.DeliverAt = time.Now().Add(time.Hour)
 			_, err := p.SendTo(t.Context(), q, m)
 			require.NoError(t, err)
@@ -271,9 +272,9 @@ func TestTimersSurviveAPowerOffThatLosesTheirSnapshot(t *testing.T) {
 			assert.Empty(t, left)
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		}
-		assert.Empty(t, queueContent(t, c, q))
+		assert.Empty(t, rig.QueueContent(t, c, q))
 		time.Sleep(time.Hour)
-		assert.Equal(t, counted(2), bodiesOf(queueContent(t, c, q)))
+		assert.Equal(t, rig.NumbersInOrder(2), rig.BodiesOf(rig.QueueContent(t, c, q)))
 	})
 }
 
@@ -281,9 +282,9 @@ func TestTimersSurviveAPowerOffThatLosesTheirSnapshot(t *testing.T) {
 func TestASlavesOffsetsAreSavedBeforeARepeatedRequestSucceeds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := durable(t, syncFlush())
-		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
-		conn := dial(t, c, "broker-a")
+		c := rig.RunDurable(t, syncFlush())
+		rig.SendNumbers(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+		conn := rig.Dial(t, c, "broker-a")
 		merge := func() error {
 			own := protocol.OwnOffset{GroupOffset: protocol.GroupOffset{Group: "g", Topic: "T", Offset: 5}}
 			_, err := conn.GetAllConsumerOffset(t.Context(), &protocol.GetAllConsumerOffsetRequest{Own: []protocol.OwnOffset{own}})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func syncFlush() []pocketmq.BrokerGroup {
@@ -19,10 +20,10 @@ func syncFlush() []pocketmq.BrokerGroup {
 }
 
 func TestWhatSyncFlushAcknowledgedSurvivesALossOfPower(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
 		n := 0
 		for round := range 5 {
 			sendNumbered(t, p, n, 7, int64(n))
@@ -30,55 +31,55 @@ func TestWhatSyncFlushAcknowledgedSurvivesALossOfPower(t *testing.T) {
 			if round%2 == 0 {
 				time.Sleep(6 * time.Second) // a checkpoint
 			}
-			check(t, c)
+			rig.Check(t, c)
 			require.NoError(t, c.PowerOff("broker-a", 0))
-			_, err := p.SendTo(t.Context(), q, text("T", "the broker is down"))
+			_, err := p.SendTo(t.Context(), q, rig.Text("T", "the broker is down"))
 			require.Error(t, err)
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 			st := c.Broker("broker-a", 0).Status()
 			assert.NoError(t, st.Err)
 			assert.True(t, st.Writable)
 			assert.Zero(t, st.Cut)
-			assert.Equal(t, numbered(0, n), bodiesOf(queueContent(t, c, q)))
+			assert.Equal(t, rig.NumberedBodies(0, n), rig.BodiesOf(rig.QueueContent(t, c, q)))
 		}
 	})
 }
 
 func TestAsyncFlushLosesNoMoreThanTheLastFlushInterval(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		q := queue("T", "broker-a", 0)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
 		sendNumbered(t, p, 0, 10, 0)
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
 		sendNumbered(t, p, 10, 5, 10)
-		assert.Len(t, queueContent(t, c, q), 15)
-		check(t, c)
+		assert.Len(t, rig.QueueContent(t, c, q), 15)
+		rig.Check(t, c)
 		require.NoError(t, c.PowerOff("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		st := c.Broker("broker-a", 0).Status()
 		assert.NoError(t, st.Err, "it opens clean")
 		assert.Zero(t, st.Cut)
-		assert.Equal(t, numbered(0, 10), bodiesOf(queueContent(t, c, q)))
+		assert.Equal(t, rig.NumberedBodies(0, 10), rig.BodiesOf(rig.QueueContent(t, c, q)))
 		sendNumbered(t, p, 50, 5, 10)
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.PowerOff("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		assert.Equal(t, append(numbered(0, 10), numbered(50, 5)...), bodiesOf(queueContent(t, c, q)))
+		assert.Equal(t, append(rig.NumberedBodies(0, 10), rig.NumberedBodies(50, 5)...), rig.BodiesOf(rig.QueueContent(t, c, q)))
 	})
 }
 
 // The tables of a broker are synced at each change.
 func TestTopicsAndOffsetsSurviveALossOfPower(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush()})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 20, 0)
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 3}))
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		_, err := conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: "me", Consumers: []protocol.ConsumerData{{Group: "g"}}})
 		require.NoError(t, err)
 		_, err = conn.UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T", Offset: 15})
@@ -96,9 +97,9 @@ func TestTopicsAndOffsetsSurviveALossOfPower(t *testing.T) {
 }
 
 func TestSendsInFlightAtAPowerLossGetTruthfulResults(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 4}, Groups: syncFlush()})
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 4}, Groups: syncFlush()})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 		type result struct {
 			at  int64
 			err error
@@ -111,7 +112,7 @@ func TestSendsInFlightAtAPowerLossGetTruthfulResults(t *testing.T) {
 			go func() { // ends with the broker; or, if that was down between two sends, after that
 				defer close(ch)
 				for n := 0; !off.Load(); n++ {
-					res, err := p.SendTo(t.Context(), queue("T", "broker-a", i), text("T", "%d", n))
+					res, err := p.SendTo(t.Context(), rig.Queue("T", "broker-a", i), rig.Text("T", "%d", n))
 					if err != nil {
 						ch <- result{err: err}
 						return
@@ -137,7 +138,7 @@ func TestSendsInFlightAtAPowerLossGetTruthfulResults(t *testing.T) {
 					last = r.at
 				}
 			}
-			content := bodiesOf(queueContent(t, c, queue("T", "broker-a", i)))
+			content := rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", i)))
 			require.Greater(t, int64(len(content)), last, "queue %d", i)
 			require.LessOrEqual(t, int64(len(content)), last+2, "at most the one without a response")
 			for n, body := range content {
@@ -148,14 +149,14 @@ func TestSendsInFlightAtAPowerLossGetTruthfulResults(t *testing.T) {
 }
 
 func TestPowerOffIsRefusedWhereNothingIsSynced(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		err := c.PowerOff("broker-a", 0)
 		require.ErrorIs(t, err, pocketmq.ErrNotSupported)
 		assert.ErrorContains(t, err, "ClusterConfig.Dir")
-		sendNumbered(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1, 0)
+		sendNumbered(t, rig.Producer(t, c, pocketmq.ProducerConfig{}), 0, 1, 0)
 
-		c = run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
+		c = rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
 		require.ErrorIs(t, c.PowerOff("broker-b", 0), pocketmq.ErrNotFound)
 		require.NoError(t, c.PowerOff("broker-a", 0))
 		require.ErrorContains(t, c.PowerOff("broker-a", 0), "not running")
@@ -170,14 +171,14 @@ func TestPowerOffIsRefusedWhereNothingIsSynced(t *testing.T) {
 // an fsync takes none.
 func TestASlowFsyncIsDistinguishedFromAFailedOne(t *testing.T) {
 	t.Parallel()
-	c := run(t, pocketmq.ClusterConfig{
+	c := rig.Run(t, pocketmq.ClusterConfig{
 		Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: syncFlush(), Timings: pocketmq.Timings{FlushTimeout: time.Nanosecond},
 	})
-	p := producer(t, c, pocketmq.ProducerConfig{})
-	q := queue("T", "broker-a", 0)
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+	q := rig.Queue("T", "broker-a", 0)
 	slow, n := 0, 0
 	for ; slow < 3 && n < 5000; n++ {
-		res, err := p.SendTo(t.Context(), q, text("T", "message %03d", n))
+		res, err := p.SendTo(t.Context(), q, rig.Text("T", "message %03d", n))
 		require.NotNil(t, res)
 		require.Equal(t, int64(n), res.QueueOffset)
 		if err != nil {
@@ -193,11 +194,11 @@ func TestASlowFsyncIsDistinguishedFromAFailedOne(t *testing.T) {
 	assert.NoError(t, st.Err)
 	assert.True(t, st.Writable)
 	require.Eventually(t, func() bool { return c.Broker("broker-a", 0).Status().DispatchedPosition == int64(n) }, time.Minute, time.Millisecond, "the last fsync")
-	want := numbered(0, n)
-	assert.Equal(t, want, bodiesOf(queueContent(t, c, q)))
-	check(t, c)
+	want := rig.NumberedBodies(0, n)
+	assert.Equal(t, want, rig.BodiesOf(rig.QueueContent(t, c, q)))
+	rig.Check(t, c)
 	require.NoError(t, c.PowerOff("broker-a", 0))
 	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-	left := bodiesOf(queueContent(t, c, q))
+	left := rig.BodiesOf(rig.QueueContent(t, c, q))
 	assert.Equal(t, want[:len(left)], left)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // unsynced keeps a broker from syncing while a test runs, so that nothing at the end of its log is
@@ -28,19 +29,10 @@ var unsynced = pocketmq.Timings{FlushInterval: 24 * time.Hour}
 func sendNumbered(t testing.TB, p *pocketmq.Producer, first, n int, at int64) {
 	t.Helper()
 	for i := range n {
-		res, err := p.SendTo(context.Background(), queue("T", "broker-a", 0), text("T", "message %03d", first+i))
+		res, err := p.SendTo(context.Background(), rig.Queue("T", "broker-a", 0), rig.Text("T", "message %03d", first+i))
 		require.NoError(t, err)
 		require.Equal(t, at+int64(i), res.QueueOffset)
 	}
-}
-
-// numbered are the bodies that sendNumbered sends.
-func numbered(first, n int) []string {
-	out := make([]string, n)
-	for i := range out {
-		out[i] = fmt.Sprintf("message %03d", first+i)
-	}
-	return out
 }
 
 // damage corrupts a file in place.
@@ -54,7 +46,7 @@ func damage(t testing.TB, path string, change func(data []byte) []byte) {
 // flip changes one bit of the only occurrence of text in a broker's log.
 func flip(t testing.TB, dir, text string) (file string) {
 	t.Helper()
-	for _, f := range logFiles(t, dir) {
+	for _, f := range rig.LogFiles(t, dir) {
 		data, err := os.ReadFile(f)
 		require.NoError(t, err)
 		if i := bytes.Index(data, []byte(text)); i >= 0 {
@@ -69,43 +61,43 @@ func flip(t testing.TB, dir, text string) (file string) {
 }
 
 func TestCorruptUnsyncedLastRecordIsTruncated(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced})
-		q := queue("T", "broker-a", 0)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced})
+		q := rig.Queue("T", "broker-a", 0)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 20, 0)
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
 		flip(t, c.Broker("broker-a", 0).Dir(), "message 019")
 
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		assert.Equal(t, 1, c.Broker("broker-a", 0).Status().Cut)
-		assert.Equal(t, numbered(0, 19), bodiesOf(queueContent(t, c, q)))
+		assert.Equal(t, rig.NumberedBodies(0, 19), rig.BodiesOf(rig.QueueContent(t, c, q)))
 		sendNumbered(t, p, 20, 5, 19)
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
 
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		assert.Zero(t, c.Broker("broker-a", 0).Status().Cut)
-		assert.Equal(t, append(numbered(0, 19), numbered(20, 5)...), bodiesOf(queueContent(t, c, q)))
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
+		assert.Equal(t, append(rig.NumberedBodies(0, 19), rig.NumberedBodies(20, 5)...), rig.BodiesOf(rig.QueueContent(t, c, q)))
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("c")})
 		synctest.Wait()
-		assert.Len(t, in.arrivals(), 24)
+		assert.Len(t, in.Arrivals(), 24)
 	})
 }
 
 func TestCorruptSyncedRecordOpensReadOnly(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var events eventLog
-		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{
-			Dir: t.TempDir(), Topics: map[string]int{"T": 1}, OnEvent: events.add,
+	rig.Bubble(t, func(t *testing.T) {
+		var events rig.EventLog
+		c, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{
+			Dir: t.TempDir(), Topics: map[string]int{"T": 1}, OnEvent: events.Add,
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush}}},
 		})
 		require.NoError(t, err)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 20, 0)
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
 		file := flip(t, c.Broker("broker-a", 0).Dir(), "message 009")
 		before, err := os.ReadFile(file)
@@ -121,13 +113,13 @@ func TestCorruptSyncedRecordOpensReadOnly(t *testing.T) {
 			assert.Contains(t, text, file, "the file")
 			assert.Contains(t, text, "10", "the position")
 		}
-		_, err = p.SendTo(t.Context(), queue("T", "broker-a", 0), text("T", "refused"))
+		_, err = p.SendTo(t.Context(), rig.Queue("T", "broker-a", 0), rig.Text("T", "refused"))
 		assert.ErrorIs(t, err, pocketmq.ErrFenced)
 		assert.ErrorContains(t, err, file)
 		assert.Error(t, b.Check(t.Context()), "Check reports it")
 
 		// The records before the corruption are served.
-		conn := dial(t, c, "broker-a")
+		conn := rig.Dial(t, c, "broker-a")
 		resp, err := conn.PullMessage(t.Context(), &protocol.PullMessageRequest{
 			Group: "probe", Topic: "T", MaxMessages: 9, HasExpression: true, Expression: "*",
 		})
@@ -143,26 +135,26 @@ func TestCorruptSyncedRecordOpensReadOnly(t *testing.T) {
 }
 
 func TestTruncatingTheLogRemovesItsQueueEntries(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced,
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{CommitLogFileSize: 4096}}},
 		})
 		dir := c.Broker("broker-a", 0).Dir()
-		q := queue("T", "broker-a", 0)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		q := rig.Queue("T", "broker-a", 0)
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		var want []string
 		send := func(n int) {
 			t.Helper()
 			sendNumbered(t, p, len(want), n, int64(len(want)))
-			want = append(want, numbered(len(want), n)...)
+			want = append(want, rig.NumberedBodies(len(want), n)...)
 		}
 		// cut kills the broker and takes the last records from its log.
 		cut := func() {
 			t.Helper()
-			check(t, c)
+			rig.Check(t, c)
 			require.NoError(t, c.Kill("broker-a", 0))
-			files := logFiles(t, dir)
+			files := rig.LogFiles(t, dir)
 			require.Greater(t, len(files), 3, "the log has rolled")
 			n := 0
 			damage(t, files[len(files)-1], func(data []byte) []byte {
@@ -176,14 +168,14 @@ func TestTruncatingTheLogRemovesItsQueueEntries(t *testing.T) {
 		send(200)
 		cut()
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		assert.Equal(t, want, bodiesOf(queueContent(t, c, q)))
+		assert.Equal(t, want, rig.BodiesOf(rig.QueueContent(t, c, q)))
 		send(100)
 		cut()
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		assert.Equal(t, want, bodiesOf(queueContent(t, c, q)), "no gap, no duplicate")
-		check(t, c)
+		assert.Equal(t, want, rig.BodiesOf(rig.QueueContent(t, c, q)), "no gap, no duplicate")
+		rig.Check(t, c)
 		send(10)
-		assert.Equal(t, want, bodiesOf(queueContent(t, c, q)))
+		assert.Equal(t, want, rig.BodiesOf(rig.QueueContent(t, c, q)))
 	})
 }
 
@@ -205,23 +197,23 @@ func TestDerivedDirectoriesMayBeDeletedOrStale(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2}})
 				b := c.Broker("broker-a", 0)
-				p := producer(t, c, pocketmq.ProducerConfig{})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 				sendNumbered(t, p, 0, 50, 0)
 				time.Sleep(time.Minute) // checkpoints
-				check(t, c)
+				rig.Check(t, c)
 				require.NoError(t, b.Close())
 				old := filepath.Join(t.TempDir(), "old")
 				copyTree(t, b.Dir(), old)
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 				sendNumbered(t, p, 50, 50, 50)
-				check(t, c)
+				rig.Check(t, c)
 				require.NoError(t, c.Kill("broker-a", 0))
 				change(t, b.Dir(), old)
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-				assert.Equal(t, numbered(0, 100), bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
+				assert.Equal(t, rig.NumberedBodies(0, 100), rig.BodiesOf(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))))
 				sendNumbered(t, p, 100, 1, 100)
 			})
 		})
@@ -252,12 +244,12 @@ func TestTornStateFilesFallBackToTheLastGoodOnes(t *testing.T) {
 	}
 	for name, tear := range tear {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
 				dir := c.Broker("broker-a", 0).Dir()
-				q := queue("T", "broker-a", 0)
-				p := producer(t, c, pocketmq.ProducerConfig{})
-				conn := dial(t, c, "broker-a")
+				q := rig.Queue("T", "broker-a", 0)
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+				conn := rig.Dial(t, c, "broker-a")
 				commit := func(group string, offset int64) {
 					_, err := conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: group, Consumers: []protocol.ConsumerData{{Group: group}}})
 					require.NoError(t, err)
@@ -278,7 +270,7 @@ func TestTornStateFilesFallBackToTheLastGoodOnes(t *testing.T) {
 				time.Sleep(6 * time.Second)
 				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 3}))
 				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "V", ReadQueues: 3}))
-				check(t, c)
+				rig.Check(t, c)
 				require.NoError(t, c.Kill("broker-a", 0))
 
 				offsets, topics := filepath.Join(dir, "config", "consumerOffset.json"), filepath.Join(dir, "config", "topics.json")
@@ -292,17 +284,17 @@ func TestTornStateFilesFallBackToTheLastGoodOnes(t *testing.T) {
 				route, err := c.Admin().Route(t.Context(), "U")
 				require.NoError(t, err)
 				assert.Equal(t, 3, route.Queues[0].ReadQueues)
-				assert.Equal(t, numbered(0, 20), bodiesOf(queueContent(t, c, q)))
+				assert.Equal(t, rig.NumberedBodies(0, 20), rig.BodiesOf(rig.QueueContent(t, c, q)))
 
 				// It keeps working: the next state is persisted whole.
-				conn = dial(t, c, "broker-a")
+				conn = rig.Dial(t, c, "broker-a")
 				commit("group-0", 20)
 				time.Sleep(6 * time.Second)
-				check(t, c)
+				rig.Check(t, c)
 				require.NoError(t, c.Kill("broker-a", 0))
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 				assert.Equal(t, int64(20), committed("group-0"))
-				check(t, c)
+				rig.Check(t, c)
 
 				// If the backup is corrupt too, the error says so and names the fix.
 				for _, file := range []string{offsets, topics} {
@@ -333,15 +325,15 @@ func TestATornLastWriteIsTruncatedAtAnyByte(t *testing.T) {
 		// One directory with 3 messages, as a crash leaves it.
 		root := t.TempDir()
 		cfg := pocketmq.ClusterConfig{Dir: root, Topics: map[string]int{"T": 1}, Timings: unsynced}
-		c, err := startCluster(t.Context(), t, cfg)
+		c, err := rig.StartCluster(t.Context(), t, cfg)
 		require.NoError(t, err)
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 3, 0)
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Close())
 
-		files := logFiles(t, filepath.Join(root, "broker-a-0"))
+		files := rig.LogFiles(t, filepath.Join(root, "broker-a-0"))
 		require.Len(t, files, 1)
 		segment, err := filepath.Rel(root, files[0])
 		require.NoError(t, err)
@@ -367,14 +359,14 @@ func TestATornLastWriteIsTruncatedAtAnyByte(t *testing.T) {
 				copyTree(t, root, cfg.Dir)
 				damage(t, filepath.Join(cfg.Dir, segment), tear)
 				for _, want := range []int{2, 3} { // torn, then with one message more
-					c, err := startCluster(t.Context(), t, cfg)
+					c, err := rig.StartCluster(t.Context(), t, cfg)
 					require.NoError(t, err, what)
-					assert.Equal(t, want, len(queueContent(t, c, queue("T", "broker-a", 0))), what)
+					assert.Equal(t, want, len(rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0))), what)
 					if want == 2 {
-						p := producer(t, c, pocketmq.ProducerConfig{})
+						p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 						sendNumbered(t, p, 2, 1, 2)
 					}
-					check(t, c)
+					rig.Check(t, c)
 					require.NoError(t, c.Close(), what)
 				}
 				require.NoError(t, os.RemoveAll(cfg.Dir))
@@ -384,34 +376,34 @@ func TestATornLastWriteIsTruncatedAtAnyByte(t *testing.T) {
 }
 
 func TestAnEmptyLastFile(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 3, 0)
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
-		damage(t, logFiles(t, c.Broker("broker-a", 0).Dir())[0], func([]byte) []byte { return nil })
+		damage(t, rig.LogFiles(t, c.Broker("broker-a", 0).Dir())[0], func([]byte) []byte { return nil })
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-		assert.Empty(t, queueContent(t, c, queue("T", "broker-a", 0)), "nothing was synced")
+		assert.Empty(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), "nothing was synced")
 		sendNumbered(t, p, 0, 3, 0)
 	})
 }
 
 // A committed offset beyond the end of a truncated log would skip messages.
 func TestCommittedOffsetsAreLoweredToTheEndOfATruncatedLog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		var in inbox
-		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")}
-		co := consumer(t, c, cfg)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Timings: unsynced})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+		var in rig.Inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")}
+		co := rig.Consumer(t, c, cfg)
 		sendNumbered(t, p, 0, 10, 0)
 		time.Sleep(11 * time.Second)
 		require.NoError(t, co.Close())
 		time.Sleep(6 * time.Second)
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
-		damage(t, logFiles(t, c.Broker("broker-a", 0).Dir())[0], func(data []byte) []byte {
+		damage(t, rig.LogFiles(t, c.Broker("broker-a", 0).Dir())[0], func(data []byte) []byte {
 			all := entries(t, data)
 			return data[:all[len(all)-4].start]
 		})
@@ -420,13 +412,13 @@ func TestCommittedOffsetsAreLoweredToTheEndOfATruncatedLog(t *testing.T) {
 		require.True(t, ok)
 		assert.Equal(t, int64(6), g.Queues[0].Committed)
 		sendNumbered(t, p, 100, 4, 6)
-		consumer(t, c, cfg)
+		rig.Consumer(t, c, cfg)
 		synctest.Wait()
 		var got []string
-		for _, a := range in.arrivals()[10:] {
-			got = append(got, string(a.msg.Body))
+		for _, a := range in.Arrivals()[10:] {
+			got = append(got, string(a.Msg.Body))
 		}
 		slices.Sort(got)
-		assert.Equal(t, numbered(100, 4), got, "exactly the new ones")
+		assert.Equal(t, rig.NumberedBodies(100, 4), got, "exactly the new ones")
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // oneQueue is a cluster of one broker with one queue and a directory of its own.
@@ -30,17 +31,17 @@ func TestAGroupWhoseMessagesWereAllDeletedIsNotStuck(t *testing.T) {
 	for _, dir := range []bool{true, false} {
 		for name, from := range map[string]int64{"none": -1, "0": 0, "below": 7, "end": 50, "above": 60} {
 			t.Run(fmt.Sprintf("dir %t, committed %s", dir, name), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				rig.Bubble(t, func(t *testing.T) {
 					cfg := oneQueue(t, pocketmq.BrokerConfig{Retention: time.Hour, CommitLogFileSize: 4 << 10})
 					if !dir {
 						cfg.Dir = ""
 					}
-					c := run(t, cfg)
-					p := producer(t, c, pocketmq.ProducerConfig{})
+					c := rig.Run(t, cfg)
+					p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 					sendNumbered(t, p, 0, 50, 0)
 					b := c.Broker("broker-a", 0)
 					if from >= 0 {
-						conn := dial(t, c, "broker-a")
+						conn := rig.Dial(t, c, "broker-a")
 						_, err := conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: "raw", Consumers: []protocol.ConsumerData{{Group: "g"}}})
 						require.NoError(t, err)
 						_, err = conn.UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T", Offset: from})
@@ -51,9 +52,9 @@ func TestAGroupWhoseMessagesWereAllDeletedIsNotStuck(t *testing.T) {
 					synctest.Wait()
 					require.Equal(t, int64(51), b.Status().MinPosition)
 
-					var in inbox
-					consumer(t, c, pocketmq.ConsumerConfig{
-						Group: "g", Subscriptions: all("T"), Handler: in.handler("c"), From: pocketmq.FromFirstOffset,
+					var in rig.Inbox
+					rig.Consumer(t, c, pocketmq.ConsumerConfig{
+						Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c"), From: pocketmq.FromFirstOffset,
 					})
 					time.Sleep(2 * pocketmq.DefaultTimings().OffsetPersist)
 					synctest.Wait()
@@ -67,9 +68,9 @@ func TestAGroupWhoseMessagesWereAllDeletedIsNotStuck(t *testing.T) {
 					}
 					sendNumbered(t, p, 50, 1, 50)
 					synctest.Wait()
-					require.Len(t, in.arrivals(), 1)
-					assert.Equal(t, "message 050", string(in.arrivals()[0].msg.Body))
-					check(t, c)
+					require.Len(t, in.Arrivals(), 1)
+					assert.Equal(t, "message 050", string(in.Arrivals()[0].Msg.Body))
+					rig.Check(t, c)
 				})
 			})
 		}
@@ -78,46 +79,46 @@ func TestAGroupWhoseMessagesWereAllDeletedIsNotStuck(t *testing.T) {
 
 // A slow consumer is overtaken by retention: it resumes at the first message that is left.
 func TestConsumerBelowTheMinimumResumesAtIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, oneQueue(t, pocketmq.BrokerConfig{RetentionBytes: 16 << 10, CommitLogFileSize: 4 << 10}))
-		p := producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, oneQueue(t, pocketmq.BrokerConfig{RetentionBytes: 16 << 10, CommitLogFileSize: 4 << 10}))
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 1000, 0)
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		b := c.Broker("broker-a", 0)
 		min := b.Status().MinPosition
 		require.Greater(t, min, int64(500))
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c"), From: pocketmq.FromFirstOffset})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c"), From: pocketmq.FromFirstOffset})
 		synctest.Wait()
-		got := in.arrivals()
+		got := in.Arrivals()
 		require.Len(t, got, int(1000-min+1))
 		require.NoError(t, b.Close())
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		assert.Equal(t, min, c.Broker("broker-a", 0).Status().MinPosition)
 		sendNumbered(t, p, 1000, 1, 1000)
 		time.Sleep(time.Minute)
-		assert.Len(t, in.arrivals(), len(got)+1)
-		check(t, c)
+		assert.Len(t, in.Arrivals(), len(got)+1)
+		rig.Check(t, c)
 	})
 }
 
 func TestSendsResumeWhenTheDiskHasSpaceAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		var free atomic.Int64
 		free.Store(1 << 40)
-		c := run(t, oneQueue(t, pocketmq.BrokerConfig{
+		c := rig.Run(t, oneQueue(t, pocketmq.BrokerConfig{
 			FreeBytes: func(string) (int64, error) { return free.Load(), nil },
 		}))
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 		b := c.Broker("broker-a", 0)
-		var in inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c"), From: pocketmq.FromFirstOffset})
+		var in rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c"), From: pocketmq.FromFirstOffset})
 		sendNumbered(t, p, 0, 10, 0)
 		free.Store(201 << 20)
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		_, err := p.Send(t.Context(), text("T", "refused"))
+		_, err := p.Send(t.Context(), rig.Text("T", "refused"))
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 		want := "other files leave 201 MiB free on " + b.Dir() + ", minimum 256 MiB (BrokerConfig.MinFreeBytes): free disk space"
 		assert.ErrorContains(t, err, "[DISK_FULL] "+want)
@@ -129,7 +130,7 @@ func TestSendsResumeWhenTheDiskHasSpaceAgain(t *testing.T) {
 		assert.Equal(t, want, st.Reason)
 		assert.ErrorIs(t, st.Err, pocketmq.ErrDiskFull)
 		assert.NotErrorIs(t, st.Err, pocketmq.ErrFenced)
-		assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), 10, "reads continue")
+		assert.Len(t, rig.QueueContent(t, c, rig.Queue("T", "broker-a", 0)), 10, "reads continue")
 
 		// It starts as well.
 		require.NoError(t, b.Close())
@@ -147,10 +148,10 @@ func TestSendsResumeWhenTheDiskHasSpaceAgain(t *testing.T) {
 		sendNumbered(t, p, 10, 10, 10)
 		time.Sleep(time.Minute)
 		var bodies []string
-		for _, a := range in.arrivals() {
-			bodies = append(bodies, string(a.msg.Body))
+		for _, a := range in.Arrivals() {
+			bodies = append(bodies, string(a.Msg.Body))
 		}
-		assert.ElementsMatch(t, numbered(0, 20), bodies)
-		check(t, c)
+		assert.ElementsMatch(t, rig.NumberedBodies(0, 20), bodies)
+		rig.Check(t, c)
 	})
 }

@@ -14,12 +14,13 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/store"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // holding finds the log file that holds a text.
 func holding(t testing.TB, dir, text string) string {
 	t.Helper()
-	for _, f := range logFiles(t, dir) {
+	for _, f := range rig.LogFiles(t, dir) {
 		data, err := os.ReadFile(f)
 		require.NoError(t, err)
 		if bytes.Contains(data, []byte(text)) {
@@ -31,23 +32,23 @@ func holding(t testing.TB, dir, text string) string {
 }
 
 func TestConsumersSkipWhatASalvagedBrokerHasLost(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), Topics: map[string]int{"T": 1},
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10}}},
 		})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		sendNumbered(t, p, 0, 300, 0)
-		var early inbox
-		first := consumer(t, c, pocketmq.ConsumerConfig{Group: "old", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: early.handler("c")})
+		var early rig.Inbox
+		first := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "old", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: early.Handler("c")})
 		synctest.Wait()
-		require.Len(t, early.arrivals(), 300)
+		require.Len(t, early.Arrivals(), 300)
 		require.NoError(t, first.Shutdown(t.Context()))
 		time.Sleep(2 * pocketmq.DefaultTimings().OffsetPersist) // the broker keeps what the group has committed
 		sendNumbered(t, p, 300, 99, 300)
 		time.Sleep(2 * pocketmq.DefaultTimings().FlushInterval)
 		sendNumbered(t, p, 399, 1, 399) // it proves that all earlier records were synced
-		check(t, c)
+		rig.Check(t, c)
 		require.NoError(t, c.Kill("broker-a", 0))
 
 		dir := c.Broker("broker-a", 0).Dir()
@@ -88,25 +89,25 @@ func TestConsumersSkipWhatASalvagedBrokerHasLost(t *testing.T) {
 		b := c.Broker("broker-a", 0)
 		require.True(t, b.Status().Writable)
 		require.NoError(t, b.Check(t.Context()))
-		var late, fresh inbox
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "old", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: late.handler("c")})
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "new", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: fresh.handler("c")})
+		var late, fresh rig.Inbox
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "old", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: late.Handler("c")})
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "new", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: fresh.Handler("c")})
 		time.Sleep(2 * time.Minute) // routes, rebalance
-		assert.Equal(t, want, fresh.bodies(), "from the first one on")
-		assert.Equal(t, behind, late.bodies(), "from where the group was")
-		for _, a := range fresh.arrivals() {
-			assert.Equal(t, fmt.Sprintf("message %03d", a.msg.QueueOffset), string(a.msg.Body), "offsets stay")
+		assert.Equal(t, want, fresh.Bodies(), "from the first one on")
+		assert.Equal(t, behind, late.Bodies(), "from where the group was")
+		for _, a := range fresh.Arrivals() {
+			assert.Equal(t, fmt.Sprintf("message %03d", a.Msg.QueueOffset), string(a.Msg.Body), "offsets stay")
 		}
 
 		sendNumbered(t, p, 400, 10, 400)
 		time.Sleep(time.Minute)
-		assert.Len(t, fresh.arrivals(), len(want)+10)
+		assert.Len(t, fresh.Arrivals(), len(want)+10)
 		for _, group := range []string{"old", "new"} {
 			g, ok := b.Group(group)
 			require.True(t, ok)
 			require.Len(t, g.Queues, 1)
 			assert.Zero(t, g.Queues[0].Lag, group)
 		}
-		check(t, c)
+		rig.Check(t, c)
 	})
 }

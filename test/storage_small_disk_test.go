@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // The promises of a broker on a small disk, in real time.
@@ -105,7 +106,7 @@ func (r *smallDiskRun) run(start smallDiskProgram, outage time.Duration) {
 	}
 	require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 	backlog := r.sent
-	t.Logf("%d messages fill %d KiB: %v", backlog, diskUsage(r.dir)>>10, err)
+	t.Logf("%d messages fill %d KiB: %v", backlog, rig.DiskUsage(r.dir)>>10, err)
 
 	time.Sleep(outage)
 	kill()
@@ -113,7 +114,7 @@ func (r *smallDiskRun) run(start smallDiskProgram, outage time.Duration) {
 	r.succeeds = true
 	failures := r.failures
 	r.mu.Unlock()
-	t.Logf("killed after %d failures, with %d KiB", failures, diskUsage(r.dir)>>10)
+	t.Logf("killed after %d failures, with %d KiB", failures, rig.DiskUsage(r.dir)>>10)
 	require.Positive(t, failures)
 
 	restarted := time.Now()
@@ -133,7 +134,7 @@ func (r *smallDiskRun) await(deadline time.Time, step func() error) {
 	r.t.Helper()
 	for err := step(); err != nil; err = step() {
 		if time.Now().After(deadline) {
-			r.t.Fatalf("no progress, with %d KiB on the disk: %v", diskUsage(r.dir)>>10, err)
+			r.t.Fatalf("no progress, with %d KiB on the disk: %v", rig.DiskUsage(r.dir)>>10, err)
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
@@ -185,22 +186,22 @@ func embeddedBroker(cfg pocketmq.ConsumerConfig) smallDiskProgram {
 		require.NoError(t, err)
 		t.Cleanup(func() { assert.NoError(t, c.Close()) })
 		cfg.Group = "G"
-		cfg.Subscriptions = all("T")
+		cfg.Subscriptions = rig.All("T")
 		cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			switch {
 			case r.handle(m.Body):
 				return nil
 			case binary.BigEndian.Uint64(m.Body)%2 == 0:
-				return errTrial
+				return rig.ErrTrial
 			default:
-				return pocketmq.RetryIn(errTrial, time.Minute)
+				return pocketmq.RetryIn(rig.ErrTrial, time.Minute)
 			}
 		})
-		co := consumer(t, c, cfg)
+		co := rig.Consumer(t, c, cfg)
 		if isFirstStart := r.sent == 0; isFirstStart { // the backlog alone fills the disk
 			co.Pause()
 		}
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		send := func(key string, body []byte) error {
 			m := &pocketmq.Message{Topic: "T", Body: body}
 			if cfg.LiteTopics {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // readable returns how many messages of queue 0 of T each read path shows at the master.
@@ -29,11 +30,11 @@ func TestSyncFlushShowsAMessageOnlyAfterItsFsync(t *testing.T) {
 	t.Parallel()
 	for name, noWait := range map[string]bool{"waiting": false, "NoWait": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: pair(0, pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
-				p, conn := producer(t, c, pocketmq.ProducerConfig{}), dial(t, c, "broker-a")
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Pair(0, pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+				p, conn := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Dial(t, c, "broker-a")
 				require.NoError(t, c.SlowDisk("broker-a", 0, 100*time.Millisecond))
-				m := text("T", "0")
+				m := rig.Text("T", "0")
 				m.NoWait = noWait
 				require.NoError(t, p.SendAsync(t.Context(), m, func(_ *pocketmq.SendResult, err error) { assert.NoError(t, err) }))
 				time.Sleep(150 * time.Millisecond)
@@ -50,33 +51,33 @@ func TestPowerOffAbandonsWhatASlowDiskDelays(t *testing.T) {
 	t.Parallel()
 	for name, after := range map[string]time.Duration{"write": 50 * time.Millisecond, "fsync": 150 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, pocketmq.ClusterConfig{Groups: pair(0, pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
-				p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
-				var in inbox
-				consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
-				replicated(t, p, 0, 1)
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Pair(0, pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+				p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+				var in rig.Inbox
+				rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: in.Handler("c")})
+				rig.SendNumbers(t, p, 0, 1)
 				require.NoError(t, c.SlowDisk("broker-a", 0, 100*time.Millisecond))
-				require.NoError(t, p.SendAsync(t.Context(), text("T", "lost"), func(_ *pocketmq.SendResult, err error) { assert.Error(t, err) }))
+				require.NoError(t, p.SendAsync(t.Context(), rig.Text("T", "lost"), func(_ *pocketmq.SendResult, err error) { assert.Error(t, err) }))
 				time.Sleep(after)
 				require.NoError(t, c.PowerOff("broker-a", 0))
 				require.NoError(t, c.SlowDisk("broker-a", 0, 0))
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-				inTheEnd(t, p, 1)
+				rig.SendUntilStored(t, p, 1)
 				time.Sleep(time.Minute)
-				assert.Equal(t, counted(2), contentAt(t, c, 0))
-				assert.Equal(t, counted(2), in.bodies())
+				assert.Equal(t, rig.NumbersInOrder(2), rig.ContentAt(t, c, 0))
+				assert.Equal(t, rig.NumbersInOrder(2), in.Bodies())
 			})
 		})
 	}
 }
 
 func TestAnAcknowledgedMessageIsReadableAtOnceWithFailover(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Groups: trio(), Topics: map[string]int{"T": 1}})
-		p, conn := producer(t, c, pocketmq.ProducerConfig{}), dial(t, c, "broker-a")
-		for i := range rounds(1500) {
-			replicated(t, p, i, 1)
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Groups: rig.Trio(), Topics: map[string]int{"T": 1}})
+		p, conn := rig.Producer(t, c, pocketmq.ProducerConfig{}), rig.Dial(t, c, "broker-a")
+		for i := range rig.Rounds(1500) {
+			rig.SendNumbers(t, p, i, 1)
 			end, err := conn.GetMaxOffset(t.Context(), &protocol.GetMaxOffsetRequest{Topic: "T"})
 			require.NoError(t, err)
 			require.Equal(t, int64(i+1), end.Offset)

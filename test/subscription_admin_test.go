@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func subscriptionsOf(t *testing.T, a *pocketmq.Admin, group string) []pocketmq.Subscription {
@@ -27,25 +28,25 @@ func TestADeclaredSubscriptionKeepsItsTopicBeforeTheFirstConsumer(t *testing.T) 
 	t.Parallel()
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{"pull": {}, "pop": {Pop: true}, "from the end": {From: pocketmq.FromEnd}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t, withSecondGroup)
 				r.send("U", 100, 104, 5)
 				r.outlastRetention() // the queues no longer start at 0
 				require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "g", "U"))
 				r.send("U", 0, 20, 1)
-				r.runFor(5*shortRetention, "T")
+				r.runFor(5*rig.ShortRetention, "T")
 				r.outlastRetention()
 				assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T"}, {Group: "g", Topic: "U", Backlog: 20, Declared: true}}, subscriptionsOf(t, r.c.Admin(), ""))
-				cfg.Group, cfg.Subscriptions = "g", all("U")
-				assert.ElementsMatch(t, numbers(20), r.consume(cfg))
+				cfg.Group, cfg.Subscriptions = "g", rig.All("U")
+				assert.ElementsMatch(t, rig.Numbers(20), r.consume(cfg))
 			})
 		})
 	}
 }
 
 func TestAConfigDeclaresSubscriptions(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRetentionRig(t, pocketmq.BrokerConfig{DisableAutoCreateGroup: true, Subscriptions: map[string][]string{"g": {"late"}}}, inDir(t), withFailover,
+	rig.Bubble(t, func(t *testing.T) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{DisableAutoCreateGroup: true, Subscriptions: map[string][]string{"g": {"late"}}}, inDir(t), rig.WithFailover,
 			func(cfg *pocketmq.ClusterConfig) { cfg.Subscriptions = map[string][]string{"g": {"T"}} })
 		r.send("T", 0, 5, 1)
 		require.NoError(t, r.c.Elect(t.Context(), "broker-a", 1))
@@ -59,7 +60,7 @@ func TestAConfigDeclaresSubscriptions(t *testing.T) {
 }
 
 func TestInvalidSubscriptionsAreRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		for _, declared := range []map[string][]string{{"g": nil}, {"g": {"a b"}}, {"": {"T"}}, {message.ToolsGroup: {"T"}}, {"g": {message.RetryTopic("g")}}} {
 			_, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Subscriptions: declared})
 			assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig, "%v", declared)
@@ -80,13 +81,13 @@ func TestADeletedSubscriptionStaysDeleted(t *testing.T) {
 		"group":        func(r *retentionRig) error { return r.c.Admin().DeleteGroup(r.t.Context(), "g") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t, withSecondGroup)
 				r.send("U", 100, 104, 0)
 				require.Len(t, r.receive("U"), 4)
 				r.send("U", 0, 20, 1)
 				require.NoError(t, end(r))
-				crashAndRestart(t, r.c)
+				rig.CrashAndRestart(t, r.c)
 				time.Sleep(testenv.Size(10*time.Minute, 25*time.Hour)) // after a day, unneeded records are removed
 				assert.Empty(t, subscriptionsOf(t, r.c.Admin(), ""))
 				assert.Zero(t, r.stored("U"))
@@ -100,10 +101,10 @@ func TestADeletedSubscriptionStaysDeleted(t *testing.T) {
 }
 
 func TestASubscriptionWithAMemberCannotBeDeleted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
-		var in inbox
-		c := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T", "U"), Handler: in.handler("c")})
+		var in rig.Inbox
+		c := rig.Consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T", "U"), Handler: in.Handler("c")})
 		assert.ErrorIs(t, r.c.Admin().DeleteSubscription(t.Context(), "g", "U"), pocketmq.ErrIllegalOperation)
 		require.NoError(t, c.Unsubscribe(t.Context(), "U"))
 		require.NoError(t, r.c.Admin().DeleteSubscription(t.Context(), "g", "U"))
@@ -113,7 +114,7 @@ func TestASubscriptionWithAMemberCannotBeDeleted(t *testing.T) {
 }
 
 func TestAnUnusedSubscriptionShowsItsTimeAndExpiry(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t, withSecondGroup)
 		r.runFor(time.Second, "T", "U")
 		r.runFor(41*time.Second, "T")
@@ -128,7 +129,7 @@ func TestAnUnusedSubscriptionShowsItsTimeAndExpiry(t *testing.T) {
 }
 
 func TestASubscriptionThatBeginsOnAFullDiskIsInForceAndSavedLater(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)
 		r.receive("T")
 		require.NoError(t, r.c.FullDisk("broker-a", 0, true))
@@ -136,13 +137,13 @@ func TestASubscriptionThatBeginsOnAFullDiskIsInForceAndSavedLater(t *testing.T) 
 		assert.Len(t, subscriptionsOf(t, r.c.Admin(), "g"), 2)
 		require.NoError(t, r.c.FullDisk("broker-a", 0, false))
 		time.Sleep(15 * time.Second)
-		crashAndRestart(t, r.c)
+		rig.CrashAndRestart(t, r.c)
 		assert.Len(t, subscriptionsOf(t, r.c.Admin(), "g"), 2)
 	})
 }
 
 func TestSubscriptionsNeedPermissionsAndStayInTheirNamespace(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := shop(t, over)
 		admin := func(cfg pocketmq.AdminConfig) *pocketmq.Admin {
 			cfg.NameServers, cfg.Transport = c.NameServerAddrs(), c.Transport()
@@ -152,7 +153,7 @@ func TestSubscriptionsNeedPermissionsAndStayInTheirNamespace(t *testing.T) {
 			t.Cleanup(func() { assert.NoError(t, a.Close()) })
 			return a
 		}
-		reader, dev := admin(pocketmq.AdminConfig{Credentials: keyOf("reader")}), admin(pocketmq.AdminConfig{Credentials: c.Credentials(), Namespace: "dev"})
+		reader, dev := admin(pocketmq.AdminConfig{Credentials: rig.KeyOf("reader")}), admin(pocketmq.AdminConfig{Credentials: c.Credentials(), Namespace: "dev"})
 		require.NoError(t, c.Admin().CreateSubscription(t.Context(), "billing", "orders"))
 		require.NoError(t, dev.CreateSubscription(t.Context(), "billing", "other"))
 		assert.ErrorIs(t, reader.DeleteSubscription(t.Context(), "billing", "orders"), pocketmq.ErrAccessDenied)

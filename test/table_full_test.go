@@ -10,16 +10,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // putSoon writes a value of table KV, or a tombstone, and repeats a refused send for a minute.
-func (r *limitRig) putSoon(key int, value []byte) (err error) {
+func putSoon(r *rig.LimitedBroker, key int, value []byte) (err error) {
 	m := &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprint(key)}, Body: value}
 	if value == nil {
 		m.Body, m.Tombstone = []byte("-"), true // as Table.Delete sends it
 	}
 	for range 60 {
-		if _, err = r.p.Send(r.t.Context(), m); err == nil {
+		if _, err = r.Producer.Send(r.T.Context(), m); err == nil {
 			break
 		}
 		time.Sleep(time.Second)
@@ -28,26 +29,26 @@ func (r *limitRig) putSoon(key int, value []byte) (err error) {
 }
 
 func TestAFullBrokerFreesSupersededAndDeletedValues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := keeping(0)
+	rig.Bubble(t, func(t *testing.T) {
+		cfg := rig.KeepingConfig(0)
 		cfg.CompactedTopics, cfg.Subscriptions = map[string]int{"KV": 1}, map[string][]string{"G": {"T"}}
-		r := newLimitRig(t, cfg)
+		r := rig.NewLimitedBroker(t, cfg)
 		for range 90 { // a backlog keeps the oldest files
-			require.NoError(t, r.send(1000))
+			require.NoError(t, r.Send(1000))
 		}
 		value := make([]byte, 20_000)
 		_, _ = rand.Read(value) // it must not compress
 		for i := range 200 {
-			require.NoError(t, r.putSoon(i%10, value), "overwrite %d", i)
+			require.NoError(t, putSoon(r, i%10, value), "overwrite %d", i)
 		}
 		keys := 0
-		for r.putSoon(keys, value) == nil {
+		for putSoon(r, keys, value) == nil {
 			keys++
 		}
 		for key := range keys / 2 {
-			require.NoError(t, r.putSoon(key, nil))
+			require.NoError(t, putSoon(r, key, nil))
 		}
-		require.NoError(t, r.putSoon(0, value))
+		require.NoError(t, putSoon(r, 0, value))
 	})
 }
 
@@ -57,8 +58,8 @@ func longKeyed(key int, deletes bool) *pocketmq.Message {
 }
 
 func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
-	skipUnlessLong(t)
-	bubble(t, func(t *testing.T) {
+	rig.SkipUnlessLong(t)
+	rig.Bubble(t, func(t *testing.T) {
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, MaxBytes: 6 << 20, CompactedTopics: map[string]int{"KV": 2}}
 		var c *pocketmq.Cluster
 		var p *pocketmq.Producer
@@ -68,12 +69,12 @@ func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
 			}
 			time.Sleep(downtime)
 			var err error
-			c, err = startCluster(t.Context(), t, cfg)
+			c, err = rig.StartCluster(t.Context(), t, cfg)
 			require.NoError(t, err)
-			p = producer(t, c, pocketmq.ProducerConfig{})
+			p = rig.Producer(t, c, pocketmq.ProducerConfig{})
 		}
 		write := func(key int, deletes bool) error {
-			return second(p.Send(t.Context(), longKeyed(key, deletes)))
+			return rig.ErrorOf(p.Send(t.Context(), longKeyed(key, deletes)))
 		}
 		startAfter(0)
 		defer func() { require.NoError(t, c.Close()) }()
@@ -83,29 +84,29 @@ func TestATableAboveItsLimitCanBeEmptiedAndFreed(t *testing.T) {
 			require.Less(t, keys, 1000)
 		}
 
-		cfg.MaxBytes = smallLimit
+		cfg.MaxBytes = rig.SmallLimit
 		startAfter(0)
 		require.ErrorIs(t, write(keys, true), pocketmq.ErrDiskFull, "it would release no value")
 		for key := range keys {
-			requireWithin(t, time.Minute, "a deletion is refused", func() error { return write(key, true) })
+			rig.RequireWithin(t, time.Minute, "a deletion is refused", func() error { return write(key, true) })
 		}
 		startAfter(2 * time.Hour)
 		time.Sleep(5 * time.Minute)
 		require.ErrorContains(t, write(0, false), "TombstoneRetention")
 		startAfter(25 * time.Hour)
-		requireWithin(t, 5*time.Minute, "expired tombstones fill the broker", func() error { return write(0, false) })
+		rig.RequireWithin(t, 5*time.Minute, "expired tombstones fill the broker", func() error { return write(0, false) })
 	})
 }
 
 func TestAFullBrokerHonoursAShortTombstoneRetention(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{
-			Dir: t.TempDir(), Durable: true, MaxBytes: smallLimit, CompactedTopics: map[string]int{"KV": 1},
-			Groups: pair(0, pocketmq.BrokerConfig{TombstoneRetention: time.Second}),
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{
+			Dir: t.TempDir(), Durable: true, MaxBytes: rig.SmallLimit, CompactedTopics: map[string]int{"KV": 1},
+			Groups: rig.Pair(0, pocketmq.BrokerConfig{TombstoneRetention: time.Second}),
 		})
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		write := func(key int, deletes bool) error {
-			return second(p.Send(t.Context(), longKeyed(key, deletes)))
+			return rig.ErrorOf(p.Send(t.Context(), longKeyed(key, deletes)))
 		}
 		keys := 0
 		for !errors.Is(write(keys, false), pocketmq.ErrDiskFull) {
@@ -113,48 +114,48 @@ func TestAFullBrokerHonoursAShortTombstoneRetention(t *testing.T) {
 			require.Less(t, keys, 1000)
 		}
 		for key := range keys {
-			requireWithin(t, time.Minute, "a deletion is refused", func() error { return write(key, true) })
+			rig.RequireWithin(t, time.Minute, "a deletion is refused", func() error { return write(key, true) })
 		}
 		for key := range keys * 3 / 4 {
-			requireWithin(t, 3*time.Minute, "expired tombstones fill the broker", func() error { return write(keys+key, false) })
+			rig.RequireWithin(t, 3*time.Minute, "expired tombstones fill the broker", func() error { return write(keys+key, false) })
 		}
 	})
 }
 
 // The broker is not full, and only the keys show that it could make room.
 func TestDeletedValuesYieldToALargeMessage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := keeping(0)
+	rig.Bubble(t, func(t *testing.T) {
+		cfg := rig.KeepingConfig(0)
 		cfg.CompactedTopics = map[string]int{"KV": 1}
-		cfg.Groups[0].Config.RetentionBytes = smallLimit / 4 // so the files are wanted for their size
-		r := newLimitRig(t, cfg)
+		cfg.Groups[0].Config.RetentionBytes = rig.SmallLimit / 4 // so the files are wanted for their size
+		r := rig.NewLimitedBroker(t, cfg)
 		value := make([]byte, 100_000)
 		_, _ = rand.Read(value) // it must not compress
 		for key := range 12 {
-			require.NoError(t, r.putSoon(key, value))
+			require.NoError(t, putSoon(r, key, value))
 		}
-		require.NoError(t, r.c.Admin().Compact(t.Context(), "KV"))
+		require.NoError(t, r.Cluster.Admin().Compact(t.Context(), "KV"))
 		time.Sleep(time.Minute)
 		for key := range 12 {
-			require.NoError(t, r.putSoon(key, nil))
+			require.NoError(t, putSoon(r, key, nil))
 		}
-		requireWithin(t, time.Minute, "the message is refused", func() error { return r.send(700_000) })
+		rig.RequireWithin(t, time.Minute, "the message is refused", func() error { return r.Send(700_000) })
 	})
 }
 
 func TestAFullTableNamesTheGroupThatKeepsItsOldValues(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		cfg := keeping(0)
+	rig.Bubble(t, func(t *testing.T) {
+		cfg := rig.KeepingConfig(0)
 		cfg.CompactedTopics, cfg.Subscriptions = map[string]int{"KV": 1}, map[string][]string{"audit": {"KV"}}
-		r := newLimitRig(t, cfg)
+		r := rig.NewLimitedBroker(t, cfg)
 		value := make([]byte, 100_000)
 		_, _ = rand.Read(value) // it must not compress
 		var err error
 		for err == nil {
-			err = r.putSoon(0, value)
+			err = putSoon(r, 0, value)
 		}
 		require.ErrorContains(t, err, "consumer group audit")
-		require.NoError(t, r.c.Admin().SkipBacklog(t.Context(), "audit", "KV"))
-		require.NoError(t, r.putSoon(0, value))
+		require.NoError(t, r.Cluster.Admin().SkipBacklog(t.Context(), "audit", "KV"))
+		require.NoError(t, putSoon(r, 0, value))
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // TestTableAgainstAMap writes through two tables under kills, power loss, failover,
@@ -30,7 +31,7 @@ func runTableModel(t *testing.T, rec *testenv.Run) {
 	if members == 3 {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
-	c := tableCluster(t, pocketmq.ClusterConfig{Logger: rec.Logger(), Dir: t.TempDir(), Groups: pair(int(members-1), cfg)}, 2)
+	c := tableCluster(t, pocketmq.ClusterConfig{Logger: rec.Logger(), Dir: t.TempDir(), Groups: rig.Pair(int(members-1), cfg)}, 2)
 	writers, follower := []*pocketmq.Table{startTable(t, c), startTable(t, c)}, startTable(t, c)
 
 	var wg sync.WaitGroup
@@ -93,7 +94,7 @@ func runTableModel(t *testing.T, rec *testenv.Run) {
 			})
 			write(step)
 			restart.Wait()
-			awaitGroup(t, c)
+			rig.AwaitGroup(t, c)
 		case 1:
 			rec.Op("step %d: compact", step)
 			time.Sleep(2 * time.Second) // expires the tombstones

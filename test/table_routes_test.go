@@ -13,13 +13,14 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // fillTable sets the keys 0 to 19.
 func fillTable(t *testing.T, table *pocketmq.Table, value string) map[string]string {
 	t.Helper()
 	content := make(map[string]string)
-	for _, key := range numbers(20) {
+	for _, key := range rig.Numbers(20) {
 		tablePut(t, table, key, value)
 		content[key] = value
 	}
@@ -38,14 +39,14 @@ func TestATableChangesKeysInQueuesThatAreNoLongerWritable(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c := tableCluster(t, pocketmq.ClusterConfig{Groups: groups("a", "b")}, 2)
 				table := startTable(t, c)
 				fillTable(t, table, "old")
 				drain(t, c)
 				time.Sleep(time.Minute)
 				assert.Equal(t, fillTable(t, table, "new"), tableContent(startTable(t, c)))
-				for _, key := range numbers(20) {
+				for _, key := range rig.Numbers(20) {
 					require.NoError(t, table.Delete(t.Context(), key))
 				}
 				assert.Empty(t, tableContent(startTable(t, c)))
@@ -55,14 +56,14 @@ func TestATableChangesKeysInQueuesThatAreNoLongerWritable(t *testing.T) {
 }
 
 func TestATableMovesKeysFromAReadOnlyBrokerAndCannotDeleteThem(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{Groups: groups("a", "b")}, 2)
 		table := startTable(t, c)
 		fillTable(t, table, "old")
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "KV", ReadQueues: 2, Compacted: true, Brokers: []string{"a"}, Perm: protocol.PermRead}))
 		want := fillTable(t, table, "new")
 		assert.Equal(t, want, tableContent(table))
-		for _, key := range numbers(20) {
+		for _, key := range rig.Numbers(20) {
 			if err := table.Delete(t.Context(), key); err == nil {
 				delete(want, key)
 			} else {
@@ -77,15 +78,15 @@ func TestATableMovesKeysFromAReadOnlyBrokerAndCannotDeleteThem(t *testing.T) {
 func TestAKeyOfACompactedTopicStaysOnItsQueue(t *testing.T) {
 	for _, change := range []string{"added group", "added group and restart", "drained group", "stopped group", "stopped master"} {
 		t.Run(change, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("a", "b"), CompactedTopics: map[string]int{"KV": 2}}
 				if change == "stopped master" {
 					cfg.Groups[1].Slaves = 1
 				}
-				c := run(t, cfg)
+				c := rig.Run(t, cfg)
 				send := func(tombstone bool) map[string]pocketmq.MessageQueue {
-					p, queues := producer(t, c, pocketmq.ProducerConfig{}), make(map[string]pocketmq.MessageQueue)
-					for _, key := range numbers(12) {
+					p, queues := rig.Producer(t, c, pocketmq.ProducerConfig{}), make(map[string]pocketmq.MessageQueue)
+					for _, key := range rig.Numbers(12) {
 						res, err := p.Send(t.Context(), &pocketmq.Message{Topic: "KV", Keys: []string{key}, ShardingKey: key, Body: []byte("v"), Tombstone: tombstone})
 						if err == nil {
 							queues[key] = res.Queue
@@ -100,9 +101,9 @@ func TestAKeyOfACompactedTopicStaysOnItsQueue(t *testing.T) {
 					require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "c"}))
 				case "added group and restart":
 					require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "c"}))
-					stop(t, c)
+					rig.Stop(t, c)
 					cfg.Groups = groups("a", "b", "c")
-					c = run(t, cfg)
+					c = rig.Run(t, cfg)
 				case "drained group":
 					require.NoError(t, c.Admin().WipeWritePerm(t.Context(), "b"))
 				default:
@@ -116,14 +117,14 @@ func TestAKeyOfACompactedTopicStaysOnItsQueue(t *testing.T) {
 }
 
 func deleteKeysWithProducer(t *testing.T, c *pocketmq.Cluster) {
-	p := producer(t, c, pocketmq.ProducerConfig{})
-	for _, key := range numbers(20) {
-		require.NoError(t, second(p.Send(t.Context(), &pocketmq.Message{Topic: "KV", Keys: []string{key}, ShardingKey: key, Tombstone: true})))
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{})
+	for _, key := range rig.Numbers(20) {
+		require.NoError(t, rig.ErrorOf(p.Send(t.Context(), &pocketmq.Message{Topic: "KV", Keys: []string{key}, ShardingKey: key, Tombstone: true})))
 	}
 }
 
 func TestATablePutsNewKeysWhereProducersDoDuringADrain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{Groups: groups("a", "b")}, 1)
 		table := startTable(t, c)
 		require.NoError(t, c.Admin().WipeWritePerm(t.Context(), "b"))
@@ -136,9 +137,9 @@ func TestATablePutsNewKeysWhereProducersDoDuringADrain(t *testing.T) {
 }
 
 func TestKeysKeepTheirQueuesInADirectoryWithoutAPlacement(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("a", "b"), CompactedTopics: map[string]int{"KV": 2}}
-		c := run(t, cfg)
+		c := rig.Run(t, cfg)
 		fillTable(t, startTable(t, c), "v")
 		require.NoError(t, c.Close())
 		files, _ := filepath.Glob(filepath.Join(cfg.Dir, "compactedTopics.json*"))
@@ -147,7 +148,7 @@ func TestKeysKeepTheirQueuesInADirectoryWithoutAPlacement(t *testing.T) {
 			require.NoError(t, os.Remove(file))
 		}
 		cfg.Groups = groups("a", "b", "c")
-		c = run(t, cfg)
+		c = rig.Run(t, cfg)
 		deleteKeysWithProducer(t, c)
 		assert.Empty(t, tableContent(startTable(t, c)))
 	})
@@ -156,7 +157,7 @@ func TestKeysKeepTheirQueuesInADirectoryWithoutAPlacement(t *testing.T) {
 func TestATableEmptiesWhenItsTopicIsDeleted(t *testing.T) {
 	for _, unreachable := range []bool{false, true} {
 		t.Run(map[bool]string{false: "connected", true: "created again before the table notices"}[unreachable], func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				c := tableCluster(t, pocketmq.ClusterConfig{Groups: groups("a", "b")}, 2)
 				table := startTable(t, c)
 				left := fillTable(t, table, "old")

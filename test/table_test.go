@@ -14,12 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // tableCluster starts a cluster with the compacted topic KV.
 func tableCluster(t testing.TB, cfg pocketmq.ClusterConfig, queues int) *pocketmq.Cluster {
 	t.Helper()
-	c := run(t, cfg)
+	c := rig.Run(t, cfg)
 	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "KV", ReadQueues: queues, Compacted: true}))
 	return c
 }
@@ -45,7 +46,7 @@ func tablePut(t testing.TB, table *pocketmq.Table, key, value string) {
 }
 
 func TestATableReadsItsOwnWrites(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := tableCluster(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Transport: over}, 2)
 		table := startTable(t, c)
 		want := map[string]string{"plain": "1", "two words": "2", "日本語": "3", "empty": "", "dash": "-", "large": strings.Repeat("x", 100<<10)}
@@ -76,8 +77,8 @@ func TestATableReadsItsOwnWrites(t *testing.T) {
 }
 
 func TestATableNeedsACompactedTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		_, err := c.StartTable(t.Context(), pocketmq.TableConfig{Topic: "T"})
 		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 		_, err = c.StartTable(t.Context(), pocketmq.TableConfig{})
@@ -96,7 +97,7 @@ func TestATableNeedsACompactedTopic(t *testing.T) {
 }
 
 func TestWatchGivesValuesThenASignalThenChanges(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{}, 1)
 		table, other := startTable(t, c), startTable(t, c)
 		tablePut(t, table, "b", "2")
@@ -117,12 +118,12 @@ func TestWatchGivesValuesThenASignalThenChanges(t *testing.T) {
 		expect(pocketmq.TableChange{Key: "a", Value: []byte("3")})
 		expect(pocketmq.TableChange{Key: "b", Deleted: true})
 
-		p := producer(t, c, pocketmq.ProducerConfig{})
+		p := rig.Producer(t, c, pocketmq.ProducerConfig{})
 		const writes = 5000
 		for first := 0; first < writes; first += 500 {
 			batch := make([]*pocketmq.Message, 500)
 			for i := range batch {
-				batch[i] = text("KV", "%d", first+i)
+				batch[i] = rig.Text("KV", "%d", first+i)
 				batch[i].Keys = []string{"hot"}
 			}
 			_, err := p.SendBatch(t.Context(), batch)
@@ -144,10 +145,10 @@ func TestWatchGivesValuesThenASignalThenChanges(t *testing.T) {
 }
 
 func TestATablesTopicIsAStream(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{}, 1)
 		var got []string
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("KV"), Orderly: true, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("KV"), Orderly: true, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 			got = append(got, fmt.Sprint(msgs[0].Keys, msgs[0].Tombstone))
 			return nil
 		}})
@@ -160,12 +161,12 @@ func TestATablesTopicIsAStream(t *testing.T) {
 }
 
 func TestAKeyInSeveralQueuesHasItsNewestValue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{}, 3)
-		table, p := startTable(t, c), producer(t, c, pocketmq.ProducerConfig{})
+		table, p := startTable(t, c), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for _, id := range []int{2, 0, 1} {
 			time.Sleep(time.Millisecond)
-			_, err := p.SendTo(t.Context(), queue("KV", "broker-a", id), &pocketmq.Message{Topic: "KV", Keys: []string{"k"}, Body: fmt.Append(nil, id)})
+			_, err := p.SendTo(t.Context(), rig.Queue("KV", "broker-a", id), &pocketmq.Message{Topic: "KV", Keys: []string{"k"}, Body: fmt.Append(nil, id)})
 			require.NoError(t, err)
 		}
 		require.NoError(t, table.Sync(t.Context()))
@@ -179,20 +180,20 @@ func TestAKeyInSeveralQueuesHasItsNewestValue(t *testing.T) {
 }
 
 func TestATableKeepsItsKeysWhenTheTopicGrows(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{}, 1)
 		table, reader, deleter := startTable(t, c), startTable(t, c), startTable(t, c)
-		for _, key := range numbers(20) {
+		for _, key := range rig.Numbers(20) {
 			tablePut(t, table, key, "old")
 		}
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "KV", ReadQueues: 4, Compacted: true}))
 		require.NoError(t, table.Sync(t.Context()))
 		want := make(map[string]string)
-		for _, key := range numbers(40) {
+		for _, key := range rig.Numbers(40) {
 			tablePut(t, table, key, "new")
 			want[key] = "new"
 		}
-		for _, key := range numbers(40)[:20] {
+		for _, key := range rig.Numbers(40)[:20] {
 			require.NoError(t, deleter.Delete(t.Context(), key), "with the old route")
 			delete(want, key)
 		}
@@ -202,7 +203,7 @@ func TestATableKeepsItsKeysWhenTheTopicGrows(t *testing.T) {
 }
 
 func TestATableForgetsWhatItsBrokerLost(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, 1)
 		table, idle := startTable(t, c), startTable(t, c)
 		tablePut(t, table, "kept", "1")
@@ -214,7 +215,7 @@ func TestATableForgetsWhatItsBrokerLost(t *testing.T) {
 		assert.ErrorIs(t, table.Sync(t.Context()), pocketmq.ErrNoRoute)
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		writer := startTable(t, c)
-		for _, key := range numbers(3) {
+		for _, key := range rig.Numbers(3) {
 			tablePut(t, writer, key, "3")
 		}
 		tablePut(t, table, "after", "4")
@@ -225,7 +226,7 @@ func TestATableForgetsWhatItsBrokerLost(t *testing.T) {
 
 		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "KV"))
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "KV", ReadQueues: 1, Compacted: true}))
-		for _, key := range numbers(10) {
+		for _, key := range rig.Numbers(10) {
 			tablePut(t, writer, "x", key)
 		}
 		require.NoError(t, table.Sync(t.Context()))
@@ -234,9 +235,9 @@ func TestATableForgetsWhatItsBrokerLost(t *testing.T) {
 }
 
 func TestATableNoticesADeletionThatWasCompactedBeforeItReadIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := tableCluster(t, pocketmq.ClusterConfig{Groups: pair(0, pocketmq.BrokerConfig{TombstoneRetention: time.Second})}, 1)
-		network, table, writer := links(t, c), startTable(t, c), producer(t, c, pocketmq.ProducerConfig{})
+	rig.Bubble(t, func(t *testing.T) {
+		c := tableCluster(t, pocketmq.ClusterConfig{Groups: rig.Pair(0, pocketmq.BrokerConfig{TombstoneRetention: time.Second})}, 1)
+		network, table, writer := rig.Links(t, c), startTable(t, c), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		tablePut(t, table, "deleted", "1")
 		tablePut(t, table, "kept", "1")
 		synctest.Wait()
@@ -255,10 +256,10 @@ func TestATableNoticesADeletionThatWasCompactedBeforeItReadIt(t *testing.T) {
 }
 
 func TestATableFailsRatherThanMissABrokerGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{Groups: groups("a", "b")}, 1)
 		table := startTable(t, c)
-		for _, key := range numbers(6) {
+		for _, key := range rig.Numbers(6) {
 			tablePut(t, table, key, "old")
 		}
 		require.NoError(t, c.Kill("a", 0))
@@ -266,7 +267,7 @@ func TestATableFailsRatherThanMissABrokerGroup(t *testing.T) {
 		_, err := c.StartTable(t.Context(), pocketmq.TableConfig{Topic: "KV"})
 		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		var errs []error
-		for _, key := range numbers(6) {
+		for _, key := range rig.Numbers(6) {
 			errs = append(errs, table.Put(t.Context(), key, []byte("new")))
 			assert.ErrorIs(t, table.Delete(t.Context(), key), pocketmq.ErrUnreachable)
 		}
@@ -279,9 +280,9 @@ func TestATableFailsRatherThanMissABrokerGroup(t *testing.T) {
 }
 
 func TestATablesTopicNeitherShrinksNorIsCreatedByAWrite(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{}, 5)
-		table, p := startTable(t, c), producer(t, c, pocketmq.ProducerConfig{})
+		table, p := startTable(t, c), rig.Producer(t, c, pocketmq.ProducerConfig{})
 		for range 5 {
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "KV", Keys: []string{"k"}, Body: []byte("scattered")})
 			require.NoError(t, err)

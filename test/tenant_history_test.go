@@ -19,19 +19,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
-
-// concurrentSenders is enough for the sends of one producer to share requests.
-const concurrentSenders = 16
-
-// concurrently runs that many senders, and waits for them.
-func concurrently(send func(i int)) {
-	var wg sync.WaitGroup
-	for i := range concurrentSenders {
-		wg.Go(func() { send(i) })
-	}
-	wg.Wait()
-}
 
 // busyTenant is a workload of the seeded histories, in a namespace for three seeds in four. Its
 // senders share requests, and so do the acknowledgements of its POP consumer. It also uses lite
@@ -70,16 +59,16 @@ func startBusyTenant(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end ti
 	require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "bursts", ReadQueues: 2}))
 	require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "sessions", ReadQueues: 1, MessageType: pocketmq.MessageTypeLite}))
 	require.NoError(t, admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "agents", Lite: pocketmq.LiteGroup{Parent: "sessions", Wildcard: true}}))
-	consumer(t, c, pocketmq.ConsumerConfig{
-		Namespace: namespace, Group: "workers", Subscriptions: all("bursts"), From: pocketmq.FromFirstOffset,
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{
+		Namespace: namespace, Group: "workers", Subscriptions: rig.All("bursts"), From: pocketmq.FromFirstOffset,
 		Pop: true, InvisibleDuration: 3 * time.Second, Handler: pocketmq.EachMessage(w.handle),
 	})
-	consumer(t, c, pocketmq.ConsumerConfig{
-		Namespace: namespace, Group: "handlers", Subscriptions: all("sessions"),
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{
+		Namespace: namespace, Group: "handlers", Subscriptions: rig.All("sessions"),
 		LiteTopics: true, InvisibleDuration: 3 * time.Second, Handler: pocketmq.EachMessage(w.handleLite),
 	})
-	w.p = producer(t, c, pocketmq.ProducerConfig{Namespace: namespace, Retries: pocketmq.NoRetries})
-	first, err := w.p.Send(ctx, text("bursts", "first")) // the faults of a seed may fail every later send
+	w.p = rig.Producer(t, c, pocketmq.ProducerConfig{Namespace: namespace, Retries: pocketmq.NoRetries})
+	first, err := w.p.Send(ctx, rig.Text("bursts", "first")) // the faults of a seed may fail every later send
 	require.NoError(t, err)
 	w.sent["first"] = first
 	w.wg.Go(func() {
@@ -110,8 +99,8 @@ func (w *busyTenant) sendBurst(rng *rand.Rand, round int) {
 	case 2:
 		links.CutOneWay("broker-a", id)
 	}
-	concurrently(func(i int) {
-		m := text("bursts", "%d-%d", round, i)
+	rig.SendConcurrently(func(i int) {
+		m := rig.Text("bursts", "%d-%d", round, i)
 		res, err := w.p.Send(w.t.Context(), m)
 		w.rec.Op("send %s to bursts: %v", m.Body, err)
 		if err == nil {
@@ -132,7 +121,7 @@ func (w *busyTenant) handle(_ context.Context, m *pocketmq.MessageExt) error {
 	} else {
 		w.seen[body] = m
 		if m.QueueOffset%5 == 1 {
-			return pocketmq.RetryAfter(errTrial, 1)
+			return pocketmq.RetryAfter(rig.ErrTrial, 1)
 		}
 	}
 	w.finished[body] = true
@@ -140,7 +129,7 @@ func (w *busyTenant) handle(_ context.Context, m *pocketmq.MessageExt) error {
 }
 
 func (w *busyTenant) sendLite(name string, n int) {
-	m := text("sessions", "%d", n)
+	m := rig.Text("sessions", "%d", n)
 	m.Flag, m.LiteTopic = int32(n), name
 	if n%2 == 0 {
 		m.LiteTopic, m.Properties = "", map[string]string{lite.Property: name}
@@ -160,7 +149,7 @@ func (w *busyTenant) handleLite(_ context.Context, m *pocketmq.MessageExt) error
 	defer w.mu.Unlock()
 	n := int(m.Flag)
 	if n%3 == 0 && m.ReconsumeTimes == 0 {
-		return pocketmq.RetryIn(errTrial, 2500*time.Millisecond)
+		return pocketmq.RetryIn(rig.ErrTrial, 2500*time.Millisecond)
 	}
 	if !slices.Contains(w.liteDone[m.LiteTopic], n) {
 		w.liteDone[m.LiteTopic] = append(w.liteDone[m.LiteTopic], n)

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 var auditAttributes = map[string]string{"retention.ms": "-1", "message.type": "FIFO"}
@@ -25,8 +26,8 @@ type spreadRig struct {
 }
 
 func newSpreadRig(t *testing.T, topic string) *spreadRig {
-	r := &spreadRig{t: t, topic: topic, cfg: pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: pair(0, pocketmq.BrokerConfig{})}}
-	r.c = run(t, r.cfg)
+	r := &spreadRig{t: t, topic: topic, cfg: pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: rig.Pair(0, pocketmq.BrokerConfig{})}}
+	r.c = rig.Run(t, r.cfg)
 	require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 1, Retention: -1, MessageType: "FIFO"}))
 	added := pocketmq.BrokerGroup{Name: "broker-b"}
 	require.NoError(t, r.c.AddGroup(t.Context(), added))
@@ -66,18 +67,18 @@ func TestATopicBringsItsAttributesToAnotherBrokerGroup(t *testing.T) {
 		"send": func(r *spreadRig) {
 			require.NoError(r.t, r.c.Kill("broker-a", 0))
 			time.Sleep(3 * time.Minute)
-			_, err := producer(r.t, r.c, pocketmq.ProducerConfig{}).Send(r.t.Context(), text(r.topic, "first"))
+			_, err := rig.Producer(r.t, r.c, pocketmq.ProducerConfig{}).Send(r.t.Context(), rig.Text(r.topic, "first"))
 			require.NoError(r.t, err)
 		},
 		"config": func(r *spreadRig) {
-			stop(r.t, r.c)
+			rig.Stop(r.t, r.c)
 			r.cfg.Topics = map[string]int{r.topic: 1}
-			r.c = run(r.t, r.cfg)
+			r.c = rig.Run(r.t, r.cfg)
 			time.Sleep(15 * time.Second)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newSpreadRig(t, "audit")
 				arrive(r)
 				assert.Equal(t, auditAttributes, r.attributesAt(r.c.Master("broker-b")))
@@ -90,7 +91,7 @@ func TestATopicBringsItsAttributesToABrokerOfAnotherProcess(t *testing.T) {
 	t.Parallel()
 	for name, topics := range map[string]map[string]int{"mqadmin": nil, "config": {"audit": 1}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newSpreadRig(t, "audit")
 				b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
 					Name: "broker-c", Dir: t.TempDir(), NameServers: r.c.NameServerAddrs(), Transport: r.c.Transport(), Topics: topics,
@@ -109,13 +110,13 @@ func TestATopicBringsItsAttributesToABrokerOfAnotherProcess(t *testing.T) {
 }
 
 func TestADeadLetterTopicBringsItsRetentionToAnotherBrokerGroup(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newSpreadRig(t, message.DLQTopic("g"))
 		require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
-		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
+		rig.Consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
 			return pocketmq.DeadLetter(errors.New("bad"))
 		}})
-		_, err := producer(t, r.c, pocketmq.ProducerConfig{}).SendTo(t.Context(), queue("T", "broker-b", 0), text("T", "bad"))
+		_, err := rig.Producer(t, r.c, pocketmq.ProducerConfig{}).SendTo(t.Context(), rig.Queue("T", "broker-b", 0), rig.Text("T", "bad"))
 		require.NoError(t, err)
 		time.Sleep(5 * time.Second)
 		assert.Equal(t, auditAttributes, r.attributesAt(r.c.Master("broker-b")))
@@ -123,7 +124,7 @@ func TestADeadLetterTopicBringsItsRetentionToAnotherBrokerGroup(t *testing.T) {
 }
 
 func TestARequestChangesTheAttributesThatATopicBrings(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		r := newSpreadRig(t, "audit")
 		for _, group := range []string{"broker-a", "broker-b"} {
 			r.createAt(r.c.Master(group), map[string]string{"-message.type": "", "+queue.type": "BatchCQ"})
@@ -136,7 +137,7 @@ func TestATopicInheritsNothingFromADeletedOne(t *testing.T) {
 	t.Parallel()
 	for name, down := range map[string]bool{"all running": false, "a group misses the deletion": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				r := newSpreadRig(t, "audit")
 				r.update()
 				if down {

@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // untilChecked covers the default immunity and the scan after it.
@@ -33,19 +34,19 @@ func localReturns(state pocketmq.TransactionState) localFunc {
 type clientLab struct {
 	*pocketmq.Cluster
 	t                  *testing.T
-	delivered, checked inbox
+	delivered, checked rig.Inbox
 }
 
 func newClientLab(t *testing.T, cfg pocketmq.ClusterConfig) *clientLab {
 	cfg.Topics = map[string]int{"T": 1}
-	l := &clientLab{Cluster: run(t, cfg), t: t}
-	consumer(t, l.Cluster, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: l.delivered.handler("")})
+	l := &clientLab{Cluster: rig.Run(t, cfg), t: t}
+	rig.Consumer(t, l.Cluster, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: l.delivered.Handler("")})
 	return l
 }
 
 func (l *clientLab) producerWith(check checkFunc) *pocketmq.Producer {
-	return producer(l.t, l.Cluster, pocketmq.ProducerConfig{Group: "P", CheckTransaction: func(ctx context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
-		l.checked.put("", []*pocketmq.MessageExt{m})
+	return rig.Producer(l.t, l.Cluster, pocketmq.ProducerConfig{Group: "P", CheckTransaction: func(ctx context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		l.checked.Put("", []*pocketmq.MessageExt{m})
 		return check(ctx, m)
 	}})
 }
@@ -57,7 +58,7 @@ func (l *clientLab) producer(state pocketmq.TransactionState) *pocketmq.Producer
 
 func (l *clientLab) send(p *pocketmq.Producer, body string, state pocketmq.TransactionState) *pocketmq.SendResult {
 	l.t.Helper()
-	res, err := p.SendInTransaction(l.t.Context(), text("T", "%s", body), localReturns(state))
+	res, err := p.SendInTransaction(l.t.Context(), rig.Text("T", "%s", body), localReturns(state))
 	require.NoError(l.t, err)
 	require.Equal(l.t, state, res.TransactionState)
 	return res
@@ -81,48 +82,48 @@ func (l *clientLab) settles(wait time.Duration, bodies ...string) {
 	time.Sleep(wait)
 	synctest.Wait()
 	assert.Empty(l.t, l.open("", ""))
-	assert.Equal(l.t, bodies, l.delivered.bodies())
+	assert.Equal(l.t, bodies, l.delivered.Bodies())
 }
 
 func TestSendInTransactionDeliversOnlyAfterACommit(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		l := newClientLab(t, pocketmq.ClusterConfig{Transport: over})
 		p := l.producer(pocketmq.TransactionUnknown)
 		l.send(p, "rolled back", pocketmq.TransactionRollback)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		res, err := p.SendInTransaction(ctx, text("T", "committed"), func(context.Context) (pocketmq.TransactionState, error) {
+		res, err := p.SendInTransaction(ctx, rig.Text("T", "committed"), func(context.Context) (pocketmq.TransactionState, error) {
 			time.Sleep(10 * time.Second) // longer than SendTimeout
-			assert.Empty(t, l.delivered.bodies())
+			assert.Empty(t, l.delivered.Bodies())
 			cancel() // the commit is still sent
 			return pocketmq.TransactionCommit, nil
 		})
 		require.NoError(t, err)
 		l.settles(time.Second, "committed")
-		m := l.delivered.arrivals()[0].msg
+		m := l.delivered.Arrivals()[0].Msg
 		assert.Equal(t, []any{res.MsgID, res.TransactionID, res.Queue}, []any{m.MsgID, m.TransactionID, m.Queue})
 		assert.Equal(t, pocketmq.ProducerStatus{Sent: 2}, p.Status())
 	})
 }
 
 func TestCheckTransactionSeesTheMessageAsSent(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		l := newClientLab(t, pocketmq.ClusterConfig{Transport: over})
 		body := strings.Repeat("compressed ", 1000)
 		m := pocketmq.Message{Topic: "T", Tag: "t", Keys: []string{"k"}, ShardingKey: "s", Flag: 7, Properties: map[string]string{"a": "b"}, Body: []byte(body)}
 		res, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), &m, localReturns(pocketmq.TransactionUnknown))
 		require.NoError(t, err)
 		l.settles(untilChecked, body)
-		require.Len(t, l.checked.arrivals(), 1)
-		for _, a := range append(l.checked.arrivals(), l.delivered.arrivals()...) {
-			assert.Equal(t, []any{m, res.TransactionID, res.Queue}, []any{a.msg.Message, a.msg.TransactionID, a.msg.Queue})
-			assert.Less(t, a.msg.StoreSize, len(body))
+		require.Len(t, l.checked.Arrivals(), 1)
+		for _, a := range append(l.checked.Arrivals(), l.delivered.Arrivals()...) {
+			assert.Equal(t, []any{m, res.TransactionID, res.Queue}, []any{a.Msg.Message, a.Msg.TransactionID, a.Msg.Queue})
+			assert.Less(t, a.Msg.StoreSize, len(body))
 		}
 	})
 }
 
 func TestSendInTransactionRefusesBadInputBeforeItSends(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
 		sends := l.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage})
 		refused := func(want error, p *pocketmq.Producer, m *pocketmq.Message, local localFunc) {
@@ -131,9 +132,9 @@ func TestSendInTransactionRefusesBadInputBeforeItSends(t *testing.T) {
 			assert.Nil(t, res)
 			assert.ErrorIs(t, err, want)
 		}
-		refused(pocketmq.ErrInvalidConfig, producer(t, l.Cluster, pocketmq.ProducerConfig{}), text("T", "x"), l.mustNotRun)
+		refused(pocketmq.ErrInvalidConfig, rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{}), rig.Text("T", "x"), l.mustNotRun)
 		p := l.producer(pocketmq.TransactionCommit)
-		refused(pocketmq.ErrIllegalMessage, p, text("T", "x"), nil)
+		refused(pocketmq.ErrIllegalMessage, p, rig.Text("T", "x"), nil)
 		refused(pocketmq.ErrIllegalMessage, p, nil, l.mustNotRun)
 		for _, m := range []pocketmq.Message{
 			{DelayLevel: 1}, {Delay: 1}, {DeliverAt: time.Now()}, {Tag: strings.Repeat("x", message.MaxPropertiesLength-100)},
@@ -142,7 +143,7 @@ func TestSendInTransactionRefusesBadInputBeforeItSends(t *testing.T) {
 			refused(pocketmq.ErrIllegalMessage, p, &m, l.mustNotRun)
 		}
 		require.NoError(t, p.Close())
-		refused(pocketmq.ErrClosed, p, text("T", "x"), l.mustNotRun)
+		refused(pocketmq.ErrClosed, p, rig.Text("T", "x"), l.mustNotRun)
 		assert.Zero(t, sends.Hits())
 	})
 }
@@ -156,21 +157,21 @@ func TestAFailingTransactionCallbackDecidesNothing(t *testing.T) {
 		"TransactionState(8)": localReturns(8),
 	} {
 		t.Run(want, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				l := newClientLab(t, pocketmq.ClusterConfig{})
 				p := l.producerWith(func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
-					if len(l.checked.arrivals()) == 1 {
+					if len(l.checked.Arrivals()) == 1 {
 						return fail(ctx)
 					}
 					return pocketmq.TransactionCommit, nil
 				})
-				res, err := p.SendInTransaction(t.Context(), text("T", "x"), fail)
+				res, err := p.SendInTransaction(t.Context(), rig.Text("T", "x"), fail)
 				assert.ErrorContains(t, err, want)
 				assert.Equal(t, want == "failed: broken", errors.Is(err, broken))
 				require.NotNil(t, res)
 				assert.Equal(t, pocketmq.TransactionUnknown, res.TransactionState)
 				l.settles(untilChecked+time.Minute, "x")
-				assert.Len(t, l.checked.arrivals(), 2)
+				assert.Len(t, l.checked.Arrivals(), 2)
 			})
 		})
 	}
@@ -194,12 +195,12 @@ func TestAnEndIsRetriedOnlyIfItHadNoEffectAndOtherwiseReported(t *testing.T) {
 		"response lost":    {pocketmq.Fault{DropReply: true}, pocketmq.ErrUnknownOutcome},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				l := newClientLab(t, pocketmq.ClusterConfig{})
 				row.fault.Code, row.fault.Times = protocol.CodeEndTransaction, 1
 				l.Inject(row.fault)
 				retries := l.Inject(pocketmq.Fault{Code: protocol.CodeEndTransaction})
-				res, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), text("T", "x"), localReturns(pocketmq.TransactionCommit))
+				res, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), rig.Text("T", "x"), localReturns(pocketmq.TransactionCommit))
 				assert.ErrorIs(t, err, row.want)
 				assert.Equal(t, row.want == nil, retries.Hits() > 0)
 				require.NotNil(t, res)
@@ -212,10 +213,10 @@ func TestAnEndIsRetriedOnlyIfItHadNoEffectAndOtherwiseReported(t *testing.T) {
 }
 
 func TestACommitAtAStoppedBrokerFailsAndACheckCompletesIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
 		begin := time.Now()
-		res, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) {
+		res, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), rig.Text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) {
 			defer synctest.Wait()
 			return pocketmq.TransactionCommit, l.Kill("broker-a", 0)
 		})
@@ -229,31 +230,31 @@ func TestACommitAtAStoppedBrokerFailsAndACheckCompletesIt(t *testing.T) {
 }
 
 func TestACommitAndARecallFollowANewMaster(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		l := newClientLab(t, pocketmq.ClusterConfig{Groups: trio()})
-		inSync(t, l.Cluster, 2)
+	rig.Bubble(t, func(t *testing.T) {
+		l := newClientLab(t, pocketmq.ClusterConfig{Groups: rig.Trio()})
+		rig.AwaitInSync(t, l.Cluster, 2)
 		p := l.producer(pocketmq.TransactionRollback)
 		timer, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("recalled"), Delay: 30 * time.Second})
 		require.NoError(t, err)
-		_, err = p.SendInTransaction(t.Context(), text("T", "x"), func(ctx context.Context) (pocketmq.TransactionState, error) {
+		_, err = p.SendInTransaction(t.Context(), rig.Text("T", "x"), func(ctx context.Context) (pocketmq.TransactionState, error) {
 			return pocketmq.TransactionCommit, l.Elect(ctx, "broker-a", 1)
 		})
 		require.NoError(t, err)
-		inSync(t, l.Cluster, 2)
+		rig.AwaitInSync(t, l.Cluster, 2)
 		require.NoError(t, l.Elect(t.Context(), "broker-a", 2))
 		_, err = p.Recall(t.Context(), "T", timer.RecallHandle)
 		require.NoError(t, err)
 		time.Sleep(40 * time.Second)
-		assert.Equal(t, []string{"x"}, contentAt(t, l.Cluster, 2))
+		assert.Equal(t, []string{"x"}, rig.ContentAt(t, l.Cluster, 2))
 	})
 }
 
 func TestAPrepareThatMayBeStoredIsNotRetriedAndNeverCommitted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")})
 		p := l.producer(pocketmq.TransactionCommit)
 		l.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, DropReply: true, Times: 1})
-		res, err := p.SendInTransaction(t.Context(), text("T", "x"), l.mustNotRun)
+		res, err := p.SendInTransaction(t.Context(), rig.Text("T", "x"), l.mustNotRun)
 		assert.Nil(t, res)
 		assert.ErrorIs(t, err, pocketmq.ErrUnknownOutcome)
 		assert.Len(t, l.open("", ""), 1)
@@ -263,16 +264,16 @@ func TestAPrepareThatMayBeStoredIsNotRetriedAndNeverCommitted(t *testing.T) {
 		l.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: 2500 * time.Millisecond})
 		l.send(p, "x", pocketmq.TransactionCommit)
 		l.settles(untilChecked, "x")
-		assert.Empty(t, l.checked.bodies())
+		assert.Empty(t, l.checked.Bodies())
 	})
 }
 
 func TestAnUnreplicatedPrepareIsRolledBackWithoutTheLocalTransaction(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		l := newClientLab(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication})})
+	rig.Bubble(t, func(t *testing.T) {
+		l := newClientLab(t, pocketmq.ClusterConfig{Groups: rig.Pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication})})
 		require.NoError(t, l.Kill("broker-a", 1))
 		synctest.Wait()
-		res, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), text("T", "x"), l.mustNotRun)
+		res, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), rig.Text("T", "x"), l.mustNotRun)
 		assert.ErrorIs(t, err, pocketmq.ErrSlaveNotAvailable)
 		require.NotNil(t, res)
 		assert.Equal(t, pocketmq.SendSlaveNotAvailable, res.Status)
@@ -282,25 +283,25 @@ func TestAnUnreplicatedPrepareIsRolledBackWithoutTheLocalTransaction(t *testing.
 }
 
 func TestAProducerIgnoresChecksOfItsRunningTransaction(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
-		_, err := l.producer(pocketmq.TransactionRollback).SendInTransaction(t.Context(), text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) {
+		_, err := l.producer(pocketmq.TransactionRollback).SendInTransaction(t.Context(), rig.Text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) {
 			time.Sleep(untilChecked)
 			assert.Positive(t, l.open("", "")[0].Checks)
 			return pocketmq.TransactionCommit, nil
 		})
 		require.NoError(t, err)
 		l.settles(time.Second, "x")
-		assert.Empty(t, l.checked.bodies())
+		assert.Empty(t, l.checked.Bodies())
 	})
 }
 
 func TestAProducerThatHasSentNothingIsCheckedByEveryMaster(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		l := newClientLab(t, pocketmq.ClusterConfig{Groups: append(trio(), groups("broker-b", "broker-c")...)})
-		inSync(t, l.Cluster, 2)
+	rig.Bubble(t, func(t *testing.T) {
+		l := newClientLab(t, pocketmq.ClusterConfig{Groups: append(rig.Trio(), groups("broker-b", "broker-c")...)})
+		rig.AwaitInSync(t, l.Cluster, 2)
 		crashed := l.producer(pocketmq.TransactionUnknown)
-		for _, body := range numbers(3) { // one per broker group
+		for _, body := range rig.Numbers(3) { // one per broker group
 			l.send(crashed, body, pocketmq.TransactionUnknown)
 		}
 		require.NoError(t, crashed.Close())
@@ -311,12 +312,12 @@ func TestAProducerThatHasSentNothingIsCheckedByEveryMaster(t *testing.T) {
 		require.NoError(t, l.Kill("broker-b", 0))
 		require.NoError(t, l.Restart(t.Context(), "broker-b", 0))
 		require.NoError(t, l.Restart(t.Context(), "broker-c", 0))
-		l.settles(untilChecked, numbers(3)...)
+		l.settles(untilChecked, rig.Numbers(3)...)
 	})
 }
 
 func TestAHungCheckIsNotRepeatedAndHoldsUpNoOther(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
 		release := make(chan struct{})
 		p := l.producerWith(func(ctx context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
@@ -329,8 +330,8 @@ func TestAHungCheckIsNotRepeatedAndHoldsUpNoOther(t *testing.T) {
 		l.send(p, "hung", pocketmq.TransactionUnknown)
 		l.send(p, "other", pocketmq.TransactionUnknown)
 		time.Sleep(2 * untilChecked)
-		assert.Equal(t, []string{"hung", "other"}, l.checked.bodies())
-		assert.Equal(t, []string{"other"}, l.delivered.bodies())
+		assert.Equal(t, []string{"hung", "other"}, l.checked.Bodies())
+		assert.Equal(t, []string{"other"}, l.delivered.Bodies())
 		close(release)
 		l.settles(time.Second, "hung", "other")
 	})
@@ -342,7 +343,7 @@ func TestEndingAProducerDuringATransactionCallback(t *testing.T) {
 	for name, start := range map[string]func(*clientLab, func(*pocketmq.Producer)){
 		"local": func(l *clientLab, f func(*pocketmq.Producer)) {
 			p := l.producer(pocketmq.TransactionUnknown)
-			_, _ = p.SendInTransaction(l.t.Context(), text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) {
+			_, _ = p.SendInTransaction(l.t.Context(), rig.Text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) {
 				f(p)
 				return pocketmq.TransactionCommit, nil
 			}) // the cases check the broker's state
@@ -357,7 +358,7 @@ func TestEndingAProducerDuringATransactionCallback(t *testing.T) {
 		},
 	} {
 		t.Run(name+"/Shutdown waits for the commit", func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				l, done := newClientLab(t, pocketmq.ClusterConfig{}), make(chan error, 1)
 				start(l, func(p *pocketmq.Producer) {
 					go func() { done <- p.Shutdown(t.Context()) }()
@@ -368,7 +369,7 @@ func TestEndingAProducerDuringATransactionCallback(t *testing.T) {
 			})
 		})
 		t.Run(name+"/Close inside it returns", func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
 				l, closed := newClientLab(t, pocketmq.ClusterConfig{}), make(chan *pocketmq.Producer, 1)
 				start(l, func(p *pocketmq.Producer) {
 					assert.ErrorIs(t, p.Close(), pocketmq.ErrHandlersRunning)
@@ -382,7 +383,7 @@ func TestEndingAProducerDuringATransactionCallback(t *testing.T) {
 }
 
 func TestAdminListsOpenTransactionsOfAllMastersAndPages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")})
 		p := l.producer(pocketmq.TransactionUnknown)
 		var want []pocketmq.OpenTransaction
@@ -395,7 +396,7 @@ func TestAdminListsOpenTransactionsOfAllMastersAndPages(t *testing.T) {
 		}
 		require.NoError(t, l.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"broker-a"}}))
 		for range 1100 {
-			_, err := p.SendInTransaction(t.Context(), text("U", "x"), localReturns(pocketmq.TransactionUnknown))
+			_, err := p.SendInTransaction(t.Context(), rig.Text("U", "x"), localReturns(pocketmq.TransactionUnknown))
 			require.NoError(t, err)
 		}
 		pages := l.Inject(pocketmq.Fault{Code: protocol.CodeListTransactions})
@@ -413,45 +414,45 @@ func TestAdminListsOpenTransactionsOfAllMastersAndPages(t *testing.T) {
 }
 
 func TestAdminResumesATransactionThatCommittedTooLate(t *testing.T) {
-	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
-		l := newClientLab(t, pocketmq.ClusterConfig{Transport: over, Groups: pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
-		_, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) {
+	rig.InBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		l := newClientLab(t, pocketmq.ClusterConfig{Transport: over, Groups: rig.Pair(0, pocketmq.BrokerConfig{TransactionMaxChecks: 1})})
+		_, err := l.producer(pocketmq.TransactionCommit).SendInTransaction(t.Context(), rig.Text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) {
 			time.Sleep(untilChecked + time.Minute)
 			return pocketmq.TransactionCommit, nil
 		})
 		assert.ErrorIs(t, err, pocketmq.ErrIllegalOperation)
-		var discarded inbox
-		consumer(t, l.Cluster, pocketmq.ConsumerConfig{Group: "ops", Subscriptions: all(message.DiscardedTransactionTopic), From: pocketmq.FromFirstOffset, Handler: discarded.handler("")})
+		var discarded rig.Inbox
+		rig.Consumer(t, l.Cluster, pocketmq.ConsumerConfig{Group: "ops", Subscriptions: rig.All(message.DiscardedTransactionTopic), From: pocketmq.FromFirstOffset, Handler: discarded.Handler("")})
 		l.settles(time.Second)
-		require.Equal(t, []string{"x"}, discarded.bodies())
-		require.NoError(t, l.Admin().ResumeTransaction(t.Context(), discarded.arrivals()[0].msg))
+		require.Equal(t, []string{"x"}, discarded.Bodies())
+		require.NoError(t, l.Admin().ResumeTransaction(t.Context(), discarded.Arrivals()[0].Msg))
 		l.settles(untilChecked, "x")
-		for _, other := range []*pocketmq.MessageExt{nil, l.delivered.arrivals()[0].msg} {
+		for _, other := range []*pocketmq.MessageExt{nil, l.delivered.Arrivals()[0].Msg} {
 			assert.ErrorIs(t, l.Admin().ResumeTransaction(t.Context(), other), pocketmq.ErrInvalidConfig)
 		}
 	})
 }
 
 func TestPlainProducersOfTheDefaultGroupGetNoChecks(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
 		for range 9 {
-			_, err := producer(t, l.Cluster, pocketmq.ProducerConfig{}).Send(t.Context(), text("U", "x"))
+			_, err := rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{}).Send(t.Context(), rig.Text("U", "x"))
 			require.NoError(t, err)
 		}
-		p := producer(t, l.Cluster, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		p := rig.Producer(t, l.Cluster, pocketmq.ProducerConfig{CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			return pocketmq.TransactionCommit, nil
 		}})
-		for _, body := range numbers(10) {
+		for _, body := range rig.Numbers(10) {
 			l.send(p, body, pocketmq.TransactionUnknown)
 		}
-		l.settles(121*time.Second, numbers(10)...)
+		l.settles(121*time.Second, rig.Numbers(10)...)
 	})
 }
 
 func TestDowntimeAloneDiscardsNoTransaction(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{BrokerScan: time.Hour}})
+	rig.Bubble(t, func(t *testing.T) {
+		c := rig.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{BrokerScan: time.Hour}})
 		l := &clientLab{Cluster: c, t: t}
 		p := l.producer(pocketmq.TransactionUnknown)
 		l.send(p, "x", pocketmq.TransactionUnknown)
@@ -462,12 +463,12 @@ func TestDowntimeAloneDiscardsNoTransaction(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		l.producer(pocketmq.TransactionCommit)
 		time.Sleep(2 * time.Minute)
-		assert.Equal(t, []string{"x"}, contentAt(t, c, 0))
+		assert.Equal(t, []string{"x"}, rig.ContentAt(t, c, 0))
 	})
 }
 
 func TestUndecidedTransactionsDoNotBlockTheChecksOfNewerOnes(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		l := newClientLab(t, pocketmq.ClusterConfig{})
 		p := l.producerWith(func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
 			if string(m.Body) == "last" {
@@ -480,7 +481,7 @@ func TestUndecidedTransactionsDoNotBlockTheChecksOfNewerOnes(t *testing.T) {
 		}
 		l.send(p, "last", pocketmq.TransactionUnknown)
 		time.Sleep(2*pocketmq.DefaultTimings().TransactionScan + 10*time.Second)
-		assert.Equal(t, []string{"last"}, l.delivered.bodies())
+		assert.Equal(t, []string{"last"}, l.delivered.Bodies())
 		open := l.open("", "")
 		assert.Equal(t, []int{2, 1}, []int{open[0].Checks, open[1099].Checks}, "the second scan wraps around")
 	})

@@ -11,24 +11,25 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // A consumer's own copy of a message lacks the properties of its transaction.
 func TestAFailedSendBackLosesNoDiscardedTransaction(t *testing.T) {
-	faults := map[string]pocketmq.Fault{"lost": {Drop: true}, "refused": {Err: errTrial}}
-	eachInBubble(t, faults, func(t *testing.T, fault pocketmq.Fault) {
+	faults := map[string]pocketmq.Fault{"lost": {Drop: true}, "refused": {Err: rig.ErrTrial}}
+	rig.EachInBubble(t, faults, func(t *testing.T, fault pocketmq.Fault) {
 		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{TransactionMaxChecks: 1})
 		checkedProducer(t, c, pocketmq.TransactionUnknown)
-		prepareRaw(t, c, "T", "order")
+		rig.PrepareRaw(t, c, "T", "order")
 		fault.Code, fault.Times = protocol.CodeConsumerSendMsgBack, 1
 		resumed := make(chan error, 1)
-		consumer(t, c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: all(message.DiscardedTransactionTopic), From: pocketmq.FromFirstOffset,
+		rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "resumer", Subscriptions: rig.All(message.DiscardedTransactionTopic), From: pocketmq.FromFirstOffset,
 			Handler: pocketmq.EachMessage(func(ctx context.Context, m *pocketmq.MessageExt) error {
 				if m.ReconsumeTimes == 1 {
 					c.Inject(fault)
 				}
 				if m.ReconsumeTimes < 2 {
-					return pocketmq.RetryIn(errTrial, time.Second)
+					return pocketmq.RetryIn(rig.ErrTrial, time.Second)
 				}
 				resumed <- c.Admin().ResumeTransaction(ctx, m)
 				return nil

@@ -12,91 +12,92 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // Requests that RocketMQ's broker serves, and that its Java client does not send.
 
-func inBothModes(t *testing.T, f func(t *testing.T, w *wire)) {
+func inBothModes(t *testing.T, f func(t *testing.T, w *rig.Wire)) {
 	t.Parallel()
 	for name, strict := range map[string]bool{"default": false, "strict": true} {
 		t.Run(name, func(t *testing.T) {
-			onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Strict: strict}, f)
+			rig.OnWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Strict: strict}, f)
 		})
 	}
 }
 
 // subscribeRaw sends a heartbeat of group g for topic T, with more members of the subscription.
-func (c *rawClient) subscribeRaw(id, members string) {
-	c.t.Helper()
-	c.ok(34, nil, fmt.Sprintf(`{"clientID":%q,"consumerDataSet":[{"groupName":"g","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING",`+
+func subscribeRaw(c *rig.RawClient, id, members string) {
+	c.T.Helper()
+	c.OK(34, nil, fmt.Sprintf(`{"clientID":%q,"consumerDataSet":[{"groupName":"g","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING",`+
 		`"subscriptionDataSet":[{"topic":"T",%s}]}]}`, id, members))
 }
 
-func (c *rawClient) sendTags(tags ...string) {
-	c.t.Helper()
+func sendRawTags(c *rig.RawClient, tags ...string) {
+	c.T.Helper()
 	for _, tag := range tags {
-		c.ok(10, goSend("T", 0, "TAGS\x01"+tag+"\x02"), tag)
+		c.OK(10, goSend("T", 0, "TAGS\x01"+tag+"\x02"), tag)
 	}
 }
 
-// pullBodies pulls queue 0 of T for group g, with the filter of its heartbeats.
-func (c *rawClient) pullBodies(version int64) (bodies []string) {
-	c.t.Helper()
-	f := c.ok(11, ext("consumerGroup", "g", "topic", "T", "queueId", 0, "queueOffset", 0, "maxMsgNums", 32, "sysFlag", 0,
+// pullRawBodies pulls queue 0 of T for group g, with the filter of its heartbeats.
+func pullRawBodies(c *rig.RawClient, version int64) (bodies []string) {
+	c.T.Helper()
+	f := c.OK(11, rig.Fields("consumerGroup", "g", "topic", "T", "queueId", 0, "queueOffset", 0, "maxMsgNums", 32, "sysFlag", 0,
 		"commitOffset", 0, "suspendTimeoutMillis", 0, "subVersion", version), "")
-	for _, v := range splitAll(c.t, f.Body) {
+	for _, v := range splitAll(c.T, f.Body) {
 		bodies = append(bodies, string(v.Body()))
 	}
 	return bodies
 }
 
 func TestASubscriptionToAStarMatchesEveryMessage(t *testing.T) {
-	inBothModes(t, func(t *testing.T, w *wire) {
-		c := w.broker(t)
-		c.sendTags("a", "*", "b")
-		c.subscribeRaw("c", `"subString":"*","tagsSet":["*"],"codeSet":[42],"subVersion":1`)
-		assert.Equal(t, []string{"a", "*", "b"}, c.pullBodies(1))
+	inBothModes(t, func(t *testing.T, w *rig.Wire) {
+		c := w.ToBroker(t)
+		sendRawTags(c, "a", "*", "b")
+		subscribeRaw(c, "c", `"subString":"*","tagsSet":["*"],"codeSet":[42],"subVersion":1`)
+		assert.Equal(t, []string{"a", "*", "b"}, pullRawBodies(c, 1))
 	})
 }
 
 func TestTheHashesOfASubscriptionSelectItsTags(t *testing.T) {
-	inBothModes(t, func(t *testing.T, w *wire) {
-		c := w.broker(t)
-		c.sendTags("a", "b", "c")
-		c.subscribeRaw("c", `"subString":"a || b","tagsSet":["a "," b"],"codeSet":[97,98],"subVersion":1`)
-		assert.Equal(t, []string{"a", "b"}, c.pullBodies(1))
+	inBothModes(t, func(t *testing.T, w *rig.Wire) {
+		c := w.ToBroker(t)
+		sendRawTags(c, "a", "b", "c")
+		subscribeRaw(c, "c", `"subString":"a || b","tagsSet":["a "," b"],"codeSet":[97,98],"subVersion":1`)
+		assert.Equal(t, []string{"a", "b"}, pullRawBodies(c, 1))
 	})
 }
 
 func TestTheDefaultModeCorrectsMissingAndBytewiseHashes(t *testing.T) {
-	onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(t *testing.T, w *wire) {
-		c := w.broker(t)
-		c.sendTags("é", "b", "c")
+	rig.OnWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(t *testing.T, w *rig.Wire) {
+		c := w.ToBroker(t)
+		sendRawTags(c, "é", "b", "c")
 		for version, codes := range []string{`[]`, `["6214","98"]`} {
-			c.subscribeRaw("c", fmt.Sprintf(`"subString":"é || b","tagsSet":["é","b"],"codeSet":%s,"subVersion":%d`, codes, version))
-			assert.Equal(t, []string{"é", "b"}, c.pullBodies(0), codes)
+			subscribeRaw(c, "c", fmt.Sprintf(`"subString":"é || b","tagsSet":["é","b"],"codeSet":%s,"subVersion":%d`, codes, version))
+			assert.Equal(t, []string{"é", "b"}, pullRawBodies(c, 0), codes)
 		}
 	})
 }
 
 func TestASubscriptionWithoutAVersionIsCurrent(t *testing.T) {
-	inBothModes(t, func(t *testing.T, w *wire) {
-		c := w.broker(t)
-		c.sendTags("a")
-		c.subscribeRaw("c", `"subString":"*"`)
-		assert.Equal(t, []string{"a"}, c.pullBodies(time.Now().UnixMilli()))
+	inBothModes(t, func(t *testing.T, w *rig.Wire) {
+		c := w.ToBroker(t)
+		sendRawTags(c, "a")
+		subscribeRaw(c, "c", `"subString":"*"`)
+		assert.Equal(t, []string{"a"}, pullRawBodies(c, time.Now().UnixMilli()))
 	})
 }
 
 func TestAPopHonoursAnyInvisibleTime(t *testing.T) {
-	inBothModes(t, func(t *testing.T, w *wire) {
-		c := w.broker(t)
-		c.form = remoting.JSON // a binary header has no room for the code
+	inBothModes(t, func(t *testing.T, w *rig.Wire) {
+		c := w.ToBroker(t)
+		c.Form = remoting.JSON // a binary header has no room for the code
 		pop := func(most int, invisible time.Duration) protocol.Code {
-			return protocol.Code(c.call(200050, ext("consumerGroup", "g", "topic", "T", "queueId", -1, "maxMsgNums", most,
+			return protocol.Code(c.Call(200050, rig.Fields("consumerGroup", "g", "topic", "T", "queueId", -1, "maxMsgNums", most,
 				"invisibleTime", invisible.Milliseconds(), "pollTime", 0, "bornTime", 0, "initMode", 0, "order", false), "").Code)
 		}
-		c.sendTags("a")
+		sendRawTags(c, "a")
 		assert.Equal(t, protocol.PollingTimeout, pop(0, time.Minute))
 		assert.Equal(t, protocol.Success, pop(1, 0))
 		assert.Equal(t, protocol.Success, pop(1, 96*time.Hour), "it was visible at once")
@@ -106,7 +107,7 @@ func TestAPopHonoursAnyInvisibleTime(t *testing.T) {
 }
 
 func TestAnUnknownQueueCanBeLocked(t *testing.T) {
-	inBothModes(t, func(t *testing.T, w *wire) {
+	inBothModes(t, func(t *testing.T, w *rig.Wire) {
 		conn, err := w.Transport().DialBroker(t.Context(), protocol.Dial{Node: "probe", Addr: w.Broker("broker-a", 0).Addr()})
 		require.NoError(t, err)
 		defer conn.Close()
@@ -120,18 +121,18 @@ func TestAnUnknownQueueCanBeLocked(t *testing.T) {
 }
 
 func TestATopicCanBeTakenOutOfService(t *testing.T) {
-	inBothModes(t, func(t *testing.T, w *wire) {
-		c, names := w.broker(t), w.nameServer(t)
-		c.sendTags("a")
+	inBothModes(t, func(t *testing.T, w *rig.Wire) {
+		c, names := w.ToBroker(t), w.ToNameServer(t)
+		sendRawTags(c, "a")
 		for _, set := range []struct{ queues, perm int }{{1, 0}, {0, 6}, {1, 6}} {
-			c.ok(17, ext("topic", "T", "defaultTopic", "TBW102", "readQueueNums", set.queues, "writeQueueNums", set.queues, "perm", set.perm,
+			c.OK(17, rig.Fields("topic", "T", "defaultTopic", "TBW102", "readQueueNums", set.queues, "writeQueueNums", set.queues, "perm", set.perm,
 				"topicFilterType", "SINGLE_TAG", "order", false), "")
-			r := names.route("T")
+			r := names.Route("T")
 			require.Len(t, r.QueueDatas, 1)
 			assert.EqualValues(t, set.perm, r.QueueDatas[0].Perm)
 			assert.EqualValues(t, set.queues, r.QueueDatas[0].ReadQueueNums)
 		}
-		c.subscribeRaw("c", `"subString":"*","subVersion":1`)
-		assert.Equal(t, []string{"a"}, c.pullBodies(1))
+		subscribeRaw(c, "c", `"subString":"*","subVersion":1`)
+		assert.Equal(t, []string{"a"}, pullRawBodies(c, 1))
 	})
 }

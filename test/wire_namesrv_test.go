@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // rawConn is a connection that knows nothing but frames.
@@ -69,7 +70,7 @@ func TestNameServerCommandsOverTCP(t *testing.T) {
 
 func nameServerCommands(t *testing.T, form remoting.Serialize) {
 	dir := t.TempDir()
-	c := run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), Dir: dir, Topics: map[string]int{"T": 4}})
+	c := rig.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), Dir: dir, Topics: map[string]int{"T": 4}})
 	broker := c.Broker("broker-a", 0).Addr()
 	conn := rawDial(t, c.NameServerAddrs()[0], form)
 	ok := func(f *remoting.Frame) *remoting.Frame {

@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 func TestTCPCarriesAWholeCluster(t *testing.T) { carries(t, pocketmq.TCP("127.0.0.1")) }
@@ -95,10 +96,10 @@ func carries(t *testing.T, over pocketmq.Transport) {
 }
 
 func TestAMemberWhoseConnectionEndsIsGoneInTheSameInstant(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	rig.Bubble(t, func(t *testing.T) {
 		pipes := pipenet.New()
-		c := run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", pipes), Topics: map[string]int{"T": 4}})
-		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", pipes), Topics: map[string]int{"T": 4}})
+		co := rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
 		synctest.Wait()
 		require.Len(t, co.Assignment(), 4)
 		time.Sleep(7 * time.Second) // not when a rebalance is due
@@ -125,7 +126,7 @@ func TestTLSCarriesAWholeCluster(t *testing.T) {
 		over := pocketmq.TCPWith(pocketmq.TCPConfig{Host: "127.0.0.1", TLS: pocketmq.TLSEnforcing})
 		carries(t, over)
 
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		for what, dialUntrusted := range map[string]pocketmq.TCPConfig{
 			"DialTLS":         {},
 			"set DialTLS":     {TLS: pocketmq.TLSEnforcing},
@@ -136,7 +137,7 @@ func TestTLSCarriesAWholeCluster(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			err = p.Start(ctx)
 			if err == nil {
-				_, err = p.Send(ctx, text("T", "x"))
+				_, err = p.Send(ctx, rig.Text("T", "x"))
 			}
 			cancel()
 			assert.ErrorContains(t, err, what)
@@ -146,22 +147,22 @@ func TestTLSCarriesAWholeCluster(t *testing.T) {
 	t.Run("together with clients without TLS", func(t *testing.T) {
 		over := pocketmq.TCPWith(pocketmq.TCPConfig{Host: "127.0.0.1", DialTLS: &tls.Config{InsecureSkipVerify: true}})
 		carries(t, over)
-		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: c.NameServerAddrs(), Transport: overTCP()})
 		require.NoError(t, err)
 		require.NoError(t, p.Start(t.Context()))
-		_, err = p.Send(t.Context(), text("T", "x"))
+		_, err = p.Send(t.Context(), rig.Text("T", "x"))
 		assert.NoError(t, err)
 		require.NoError(t, p.Close())
 	})
-	_, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: pocketmq.TCPWith(pocketmq.TCPConfig{Host: "127.0.0.1", TLS: 7})})
+	_, err := rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: pocketmq.TCPWith(pocketmq.TCPConfig{Host: "127.0.0.1", TLS: 7})})
 	assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 	assert.ErrorContains(t, err, "TLSMode(7)")
 }
 
 func TestPreambleSetsTheBornHost(t *testing.T) {
 	for _, welcome := range []bool{true, false} {
-		c := run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCPWith(pocketmq.TCPConfig{Host: "127.0.0.1", ProxyProtocol: welcome}), Topics: map[string]int{"T": 1}})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCPWith(pocketmq.TCPConfig{Host: "127.0.0.1", ProxyProtocol: welcome}), Topics: map[string]int{"T": 1}})
 		conn := dialUntrusted(t, c.Broker("broker-a", 0).Addr())
 		_, err := conn.Write([]byte("PROXY TCP4 10.0.0.7 127.0.0.1 12345 10911\r\n"))
 		require.NoError(t, err)

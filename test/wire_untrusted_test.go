@@ -25,6 +25,7 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
+	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // These tests are about what untrusted clients may do to servers over TCP. Like those of leaks they
@@ -39,13 +40,13 @@ type target struct{ name, addr string }
 func underAttack(t *testing.T, attack func(t *testing.T, targets []target)) {
 	t.Helper()
 	ownTemp(t)
-	c := run(t, pocketmq.ClusterConfig{Transport: overTCP(), Topics: map[string]int{"T": 4}})
-	var in inbox
-	consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("g")})
-	p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+	c := rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP(), Topics: map[string]int{"T": 4}})
+	var in rig.Inbox
+	rig.Consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: rig.All("T"), From: pocketmq.FromFirstOffset, Handler: in.Handler("g")})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
 	sent := 0
 	send := func() bool {
-		_, err := p.Send(context.Background(), text("T", "%d", sent))
+		_, err := p.Send(context.Background(), rig.Text("T", "%d", sent))
 		sent++
 		return assert.NoError(t, err, "a healthy client")
 	}
@@ -78,8 +79,8 @@ func underAttack(t *testing.T, attack func(t *testing.T, targets []target)) {
 		attack(t, []target{{"name server", c.NameServerAddrs()[0]}, {"broker", c.Broker("broker-a", 0).Addr()}})
 	}()
 	require.True(t, send())
-	require.Eventually(t, func() bool { return len(in.arrivals()) >= sent }, time.Minute, time.Millisecond)
-	assert.Equal(t, numbers(sent), in.bodies())
+	require.Eventually(t, func() bool { return len(in.Arrivals()) >= sent }, time.Minute, time.Millisecond)
+	assert.Equal(t, rig.Numbers(sent), in.Bodies())
 	assertNothingLeft(t, before, "the attack")
 }
 
@@ -239,7 +240,7 @@ func TestWebClientsAreClosedAtOnce(t *testing.T) {
 		}
 	})
 	t.Run("memory", func(t *testing.T) {
-		c := run(t, pocketmq.ClusterConfig{Transport: overTCP()})
+		c := rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP()})
 		for what, b := range map[string]string{
 			"nothing": "", "half a length": "\x00\x00", "a claim of 16 MiB": "\x00\xff\xff\xfc\x00\x00\x00\xf0{\"code\":", "half a TLS hello": "\x16\x03\x01\x02\x00\x01",
 		} {
@@ -298,9 +299,9 @@ func TestServersCannotBeConfiguredRemotely(t *testing.T) {
 		c := mqtest.Run(t, pocketmq.ClusterConfig{}) // not that of the flag
 		_, err := net.DialTimeout("tcp", c.Broker("broker-a", 0).Addr(), time.Second)
 		assert.Error(t, err, "a cluster is in memory unless it is given another transport")
-		_, err = startCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("")})
+		_, err = rig.StartCluster(t.Context(), t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("")})
 		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
-		c = run(t, pocketmq.ClusterConfig{Transport: overTCP()})
+		c = rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP()})
 		for _, addr := range append(c.NameServerAddrs(), c.Broker("broker-a", 0).Addr()) {
 			assert.True(t, strings.HasPrefix(addr, "127.0.0.1:"), addr)
 		}
@@ -343,7 +344,7 @@ func TestBodiesOfMegabytesGetAnErrorResponse(t *testing.T) {
 }
 
 func TestManyLargeBodiesAtATimeAreBounded(t *testing.T) {
-	c := run(t, pocketmq.ClusterConfig{Transport: overTCP()})
+	c := rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP()})
 	heartbeat := frame(t, &remoting.Frame{Code: int32(protocol.CodeHeartbeat), Body: []byte(`{"clientID":"x","consumerDataSet":[` + strings.Repeat("1,", 500_000) + "}")})
 	clients := testenv.Size(6, 20)
 	before := live()
@@ -450,8 +451,8 @@ func TestClientsThatNeverReadAreBounded(t *testing.T) {
 // Responses are counted before they are built, and none is built for a client that has left.
 func TestClientsThatRequestLargeMessagesAndLeaveAreBounded(t *testing.T) {
 	const clients, pulls, size = 40, 1000, 4<<20 - 1<<10
-	c := run(t, pocketmq.ClusterConfig{Transport: overTCP(), Topics: map[string]int{"Large": 1}})
-	p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: time.Minute, AttemptTimeout: time.Minute, CompressOver: -1})
+	c := rig.Run(t, pocketmq.ClusterConfig{Transport: overTCP(), Topics: map[string]int{"Large": 1}})
+	p := rig.Producer(t, c, pocketmq.ProducerConfig{SendTimeout: time.Minute, AttemptTimeout: time.Minute, CompressOver: -1})
 	res, err := p.Send(t.Context(), &pocketmq.Message{Topic: "Large", Body: bytes.Repeat([]byte("x"), size)})
 	require.NoError(t, err)
 	b := c.Broker("broker-a", 0)

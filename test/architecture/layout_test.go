@@ -41,7 +41,7 @@ func TestTheDesignDrawsEveryDirectory(t *testing.T) {
 }
 
 func TestAPackageWithoutTestsNamesThem(t *testing.T) {
-	testFiles := regexp.MustCompile(`\btest/[\w*]+_test\.go`)
+	testFiles := regexp.MustCompile(`\btest/[\w*/]+_test\.go`)
 	for _, f := range libraryFiles(t) {
 		if f.ast.Doc == nil || !within(f.pkg, "internal/broker", "internal/client", "internal/namesrv", "internal/cluster/controller") {
 			continue

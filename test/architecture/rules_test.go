@@ -26,6 +26,7 @@ var goroutineOwners = map[string]string{
 	"internal/broker/clients/relay.go":             "one request per member: joined before the handler returns",
 	"internal/broker/litetopics/service.go":        "expiry: joined when the master role ends",
 	"internal/broker/metadata/machine.go":          "a slave's save: joined with the broker's tasks",
+	"internal/broker/metadata/offsets.go":          "the save of a slave's commits: joined with the broker's tasks",
 	"internal/broker/compact/service.go":           "compaction: joined when the master role ends",
 	"internal/broker/delay.go":                     "delivery of delayed messages: joined when the master role ends",
 	"internal/broker/progress/confirm.go":          "confirmations of new subscriptions: joined when the broker stops",

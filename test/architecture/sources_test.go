@@ -74,7 +74,7 @@ var parsed = sync.OnceValues(func() ([]*source, error) {
 			return err
 		}
 		s := &source{
-			path: name, pkg: path.Dir(name), test: strings.HasSuffix(name, "_test.go"),
+			path: name, pkg: path.Dir(name), test: strings.HasSuffix(name, "_test.go") || path.Dir(name) == "test/internal/rig",
 			lines: strings.Count(string(text), "\n"), names: make(map[string]string), ast: file, fset: fset,
 		}
 		for _, spec := range file.Imports {

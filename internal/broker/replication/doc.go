@@ -15,5 +15,5 @@
 // A master that restores its log from a slave compares one record. If its last record equals
 // the slave's in position, store time and unique key, its log is a prefix of the slave's.
 //
-// Black-box tests: test/replication*_test.go, test/failover*_test.go.
+// Black-box tests: test/replication/*_test.go.
 package replication

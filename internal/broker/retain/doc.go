@@ -3,5 +3,5 @@
 // copies of the topics and offsets, and deletes no file that its master still has. Only a master
 // carries messages forward: see package compact.
 //
-// Black-box tests: test/retention*_test.go, test/keeping*_test.go, test/full_*_test.go.
+// Black-box tests: test/retention*_test.go, test/keeping*_test.go, test/full/*_test.go.
 package retain

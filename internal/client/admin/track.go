@@ -82,7 +82,8 @@ func (a *Admin) masterOf(ctx context.Context, q message.Queue) (master, error) {
 // progress considers only the group's position in m's queue.
 func (a *Admin) progress(ctx context.Context, at master, group string, m *message.Ext) (Delivery, error) {
 	d := Delivery{Group: group, State: waiting, Failures: failuresOf(m), LastError: m.LastError()}
-	open, err := callMaster(ctx, a, at, &protocol.ListUnfinishedRequest{Group: group, Topic: m.Queue.Topic, QueueID: m.Queue.QueueID, From: m.QueueOffset, Max: 1})
+	first := &protocol.ListUnfinishedRequest{Group: group, Topic: m.Queue.Topic, QueueID: m.Queue.QueueID, From: m.QueueOffset, Max: 1}
+	open, err := callMaster(ctx, a, at, first)
 	if err != nil {
 		return d, err
 	}

@@ -7,5 +7,5 @@
 // one. It decides when the group has started and when it is in sync, and it carries out
 // election requests.
 //
-// Black-box tests: test/failover_*_test.go.
+// Black-box tests: test/replication/failover_*_test.go.
 package controller

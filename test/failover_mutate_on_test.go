@@ -1,8 +1,0 @@
-//go:build mutate
-
-package pocketmq_test
-
-import "github.com/pocketmq/pocketmq/ha"
-
-// breakRule disables one safety rule of failover.
-func breakRule(one int) error { return ha.Break(one) }

@@ -1,7 +1,0 @@
-//go:build race
-
-package pocketmq_test
-
-// raceDetector says that this binary was built with -race: everything takes ten
-// times as long.
-const raceDetector = true
