@@ -137,7 +137,7 @@ func TestTroubleAJobRunsTwice(t *testing.T) {
 	differenceOf := func(t *testing.T, in *rig.Inbox) difference {
 		calls := in.Arrivals()
 		require.Len(t, calls, 2)
-		a, b := calls[0].msg, calls[1].msg
+		a, b := calls[0].Msg, calls[1].Msg
 		return difference{a.MsgID != b.MsgID, a.QueueOffset != b.QueueOffset, a.ReconsumeTimes != b.ReconsumeTimes}
 	}
 	t.Run("it exceeds the timeout", func(t *testing.T) {
@@ -158,7 +158,7 @@ func TestTroubleAJobRunsTwice(t *testing.T) {
 			rig.Consumer(t, c, cfg)
 			sendOrder(t, c)
 			time.Sleep(25 * time.Minute)
-			assert.Len(t, unlimited.arrivals(), 1)
+			assert.Len(t, unlimited.Arrivals(), 1)
 		})
 	})
 	t.Run("the program stops", func(t *testing.T) {

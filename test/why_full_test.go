@@ -147,15 +147,16 @@ func TestAFullBrokerNamesDiscardedTransactions(t *testing.T) {
 	rig.Bubble(t, func(t *testing.T) {
 		r := rig.NewUnreadBroker(t)
 		unknown := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
-		const queues = 400
-		for range 5 {
-			require.NoError(t, rig.ErrorOf(r.Producer.SendInTransaction(t.Context(), rig.WithBody(pocketmq.Message{LightQueues: rig.InboxNames(0, queues)}), unknown)))
+		const transactions = 120 // more than half of what the broker takes
+		for i := range transactions {
+			require.NoError(t, rig.ErrorOf(r.Producer.SendInTransaction(t.Context(), rig.WithBody(pocketmq.Message{}), unknown)))
+			if i%30 == 29 { // an open transaction also needs the room for its commit
+				time.Sleep(20 * time.Minute)
+			}
 		}
-		time.Sleep(20 * time.Minute)
 		refusal := refusalOf(r, rig.UnreadBody, func(int) pocketmq.Message { return pocketmq.Message{} })
-		assert.Contains(t, refusal, "5 discarded transactions in topic "+message.DiscardedTransactionTopic)
-		names := len(strings.Join(rig.InboxNames(0, queues), ","))
-		assert.InEpsilon(t, 5*(rig.UnreadBody+names)>>10, offeredKiB(t, refusal), 0.1)
+		assert.Contains(t, refusal, "120 discarded transactions in topic "+message.DiscardedTransactionTopic)
+		assert.InEpsilon(t, transactions*rig.UnreadBody>>10, offeredKiB(t, refusal), 0.1)
 	})
 }
 

@@ -284,7 +284,7 @@ func TestManyGroupsOfManyLiteTopicsStayWithinTheLimit(t *testing.T) {
 // The late group keeps a message whose room a retry has taken, and its own retries wait for those of the first group.
 func TestLargeRetriesAreDeliveredAfterAGroupJoinsLate(t *testing.T) {
 	joins := map[string]time.Duration{"before the first commit": 3675 * time.Millisecond, "after it": 5200 * time.Millisecond}
-	rig.EachInBubble(t, joins, func(t *testing.T, joinsAfter time.Duration) {
+	eachVariant(t, "before the first commit", joins, func(t *testing.T, joinsAfter time.Duration) {
 		broker := pocketmq.BrokerConfig{
 			MinFreeBytes: smallestDisk / 6, CommitLogFileSize: smallestDisk / 64,
 			FreeBytes: func(dir string) (int64, error) { return max(smallestDisk-rig.DiskUsage(dir), 0), nil },

@@ -47,7 +47,7 @@ func TestAnExpiredSubscriptionKeepsOnlyItsBacklog(t *testing.T) {
 		topic      string
 		laterNames string // the lite topic of the later messages
 	}
-	rig.EachInBubble(t, map[string]scenario{
+	eachVariant(t, "POP", map[string]scenario{
 		"orderly":             {cfg: pocketmq.ConsumerConfig{Orderly: true}, topic: "T"},
 		"POP":                 {cfg: pocketmq.ConsumerConfig{Pop: true}, topic: "T"},
 		"another lite topic":  {cfg: pocketmq.ConsumerConfig{LiteTopics: true}, topic: "T", laterNames: "b"},

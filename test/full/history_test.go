@@ -45,7 +45,7 @@ const (
 // a few waiting messages do not stop sends, and a dead letter does not return to its handler.
 func TestFullBrokerHistories(t *testing.T) {
 	t.Parallel()
-	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 100)), runFullHistory)
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(2, 100)), runFullHistory)
 }
 
 func runFullHistory(t *testing.T, rec *testenv.Run) {

@@ -117,7 +117,7 @@ func TestNewLiteGroupsWaitForTheRoomOfTheirOffsets(t *testing.T) {
 }
 
 func TestLiteGroupsThatAreDeclaredLateSurviveAnOutage(t *testing.T) {
-	rig.EachInBubble(t, map[string]time.Duration{"at once": 0, "delayed": 30 * time.Second}, func(t *testing.T, delay time.Duration) {
+	eachVariant(t, "at once", map[string]time.Duration{"at once": 0, "delayed": 30 * time.Second}, func(t *testing.T, delay time.Duration) {
 		r := newLateLiteRig(t)
 		r.delay = delay
 		r.fill()

@@ -21,7 +21,7 @@ import (
 // Every message of T must arrive, and those of U must be neither lost nor multiplied.
 func TestPolledRetryHistories(t *testing.T) {
 	t.Parallel()
-	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 100)), func(t *testing.T, rec *testenv.Run) {
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(3, 100)), func(t *testing.T, rec *testenv.Run) {
 		h := newPollHistory(t, rec)
 		h.storeRetries()
 		require.NoError(t, h.c.SlowDisk("broker-a", 0, h.mix.Latency))

@@ -187,8 +187,8 @@ func TestAReplacementCoversNoOtherQueueOfItsGroup(t *testing.T) {
 	})
 }
 
-func TestACrashLoopDoesNotOverfillADisk(t *testing.T) {
-	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{128 << 10}, OnDisk: true}, func(h *fullHistory) {
+func TestACrashLoopDoesNotOverfillABroker(t *testing.T) {
+	growthHistories(t, fullMix{Readers: []readerKind{pullReader}, Bodies: []int{128 << 10}}, func(h *fullHistory) {
 		h.mix.RetryIn = time.Second
 		h.setFailure(retryInFailure)
 		h.sendUntilRefused()

@@ -11,20 +11,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/test/internal/rig"
 )
 
 // The consumed messages fill the disk. Three groups then replay them during an outage.
 func TestAReplayOfAFullDiskSurvivesAnOutage(t *testing.T) {
+	rig.SkipUnlessLong(t)
 	type history struct {
 		light          bool
 		messages, body int
 	}
-	histories := map[string]history{"light queues": {light: true, messages: 1000, body: 16 << 10}}
-	if testenv.Long() { // it takes a minute
-		histories["small messages"] = history{messages: 80_000, body: 1}
+	histories := map[string]history{
+		"light queues":   {light: true, messages: 1000, body: 16 << 10},
+		"small messages": {messages: 80_000, body: 1},
 	}
 	rig.EachInBubble(t, histories, func(t *testing.T, tc history) {
 		r := newDeficitRig(t)

@@ -17,7 +17,7 @@ import (
 // Their errors make the dead letters larger than the messages, so the consumer waits until some are resent.
 func TestAFullBrokerResendsItsNewestDeadLetters(t *testing.T) {
 	type resend = func(context.Context, *pocketmq.Admin, []*pocketmq.MessageExt) error
-	rig.EachInBubble(t, map[string]resend{
+	eachVariant(t, "in one call", map[string]resend{
 		"in one call": func(ctx context.Context, admin *pocketmq.Admin, letters []*pocketmq.MessageExt) error {
 			ids := []string{}
 			for _, m := range letters {

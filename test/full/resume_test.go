@@ -126,7 +126,7 @@ func TestResumingBesideALaterBacklogStaysWithinTheLimit(t *testing.T) {
 		message      func(i int) pocketmq.Message
 		consumer     pocketmq.ConsumerConfig
 	}
-	rig.EachInBubble(t, map[string]shape{
+	eachVariant(t, "lite topics", map[string]shape{
 		"lite topics": {
 			transactions: 300,
 			message:      func(i int) pocketmq.Message { return pocketmq.Message{LiteTopic: fmt.Sprint("user", i)} },

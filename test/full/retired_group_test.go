@@ -41,7 +41,7 @@ func TestGivingUpABacklogFreesItsPoppedMessages(t *testing.T) {
 		consumer                        pocketmq.ConsumerConfig
 	}
 	pop, lite := pocketmq.ConsumerConfig{Pop: true}, pocketmq.ConsumerConfig{LiteTopics: true}
-	rig.EachInBubble(t, map[string]retirement{
+	eachVariant(t, "subscription", map[string]retirement{
 		"subscription":          {durable: true, consumer: pop},
 		"restart":               {durable: true, consumer: pop, restarts: true},
 		"group":                 {durable: true, consumer: pop, keepsOffsets: true},

@@ -31,7 +31,7 @@ func TestAGroupThatLeavesItsParentKeepsOnlyItsBacklog(t *testing.T) {
 		namesExpire, failover bool
 		returnsWithLite       bool
 	}
-	rig.EachInBubble(t, map[string]scenario{
+	eachVariant(t, "no parent, and back", map[string]scenario{
 		"another parent":             {nextParent: "U"},
 		"another parent, and back":   {nextParent: "U", returnsWithLite: true},
 		"no parent":                  {},
