@@ -190,7 +190,7 @@ func (c *carrier) step(s *space.Survey, wanted Deletion, plan space.Plan) int {
 	if wanted.Reason == DeletedForSpace { // the gain may be after the wanted files
 		n = min(n, plan.Stretch(s, reach))
 	} else { // copying at most half limits both the copying and the disk use
-		n = s.StretchWithin(4, min(n, reach))
+		n = s.StretchWithin(space.FourEighths, min(n, reach))
 	}
 	if n == 0 {
 		return 0

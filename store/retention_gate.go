@@ -131,8 +131,10 @@ func (rt *retention) hasRules(r *removal) bool {
 // asOf. A crash could otherwise lose the copy or the retry that let a rule advance.
 type release struct{ before, asOf int64 }
 
-// limitByCurrentRules reads the rules again: the owner may have been starting when it gave the
-// earlier ones. Its consent shows that they are complete now.
+// limitByCurrentRules applies the rules again, freshly read. The broker may still have been starting when it
+// returned r.rules, which could then keep too little. A starting broker refuses deletions in limitByOwner,
+// so rules that are read after that limit are complete. It also holds a deletion back until the
+// records that let the rules advance are durable; see release.
 func (rt *retention) limitByCurrentRules(r *removal) (int64, error) {
 	r.rules = rt.rules()
 	first, err := rt.limitByRules(r)
@@ -150,6 +152,9 @@ func (rt *retention) limitByCurrentRules(r *removal) (int64, error) {
 	return 0, nil
 }
 
+// limitByOwner asks the store's owner, which is the broker, through Config.KeepFrom. The broker keeps the records of
+// pending timers, open transactions and POP state, and at a slave the records that the master still has.
+// If the broker can write the blocking records again, this requests Store.Carry, so that a later deletion succeeds.
 func (rt *retention) limitByOwner(r *removal) (int64, error) {
 	if rt.cfg.KeepFrom == nil {
 		return r.end(), nil

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// pins is the store's hook of that name: the waiting messages, and the state of POP.
+// pins implements store.Config.Pins. It yields the log positions of the pending timers, open transactions, delayed
+// messages and POP state, so that the store can count the space that writing them again would take.
 func (b *Broker) pins() iter.Seq2[int64, int64] {
 	return func(yield func(position, bytes int64) bool) {
 		delayed, dropped := b.delays.state.Positions()
@@ -29,7 +30,9 @@ func (b *Broker) pins() iter.Seq2[int64, int64] {
 	}
 }
 
-// movePins is the store's hook of that name. A copy after its topic's deletion would reopen a message.
+// movePins implements store.Config.MovePins. It appends the pending timers, open transactions and delayed messages
+// up to a position again, so that their old log files can be deleted. No topic is deleted meanwhile, because
+// a copy that followed its topic's deletion would make the message pending again.
 func (b *Broker) movePins(ctx context.Context, upTo int64) error {
 	// Otherwise it could wait for a frozen service, and so block the snapshot that a handover needs.
 	return b.compact.Unfrozen(ctx, func() error {

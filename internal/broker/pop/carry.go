@@ -99,8 +99,9 @@ func (s *Service) FirstPullOffset(ctx context.Context, group, topic string, queu
 	return start
 }
 
-// commitFirst gives a group its first offset in a queue, and finishes what it has finished in lite topics.
-// The caller holds the lane.
+// commitFirst gives a group its first offset in a queue. It marks the messages that the group has finished in
+// lite topics as finished in this queue too, so that they are not delivered again.
+// The caller holds the queue's lock, which is its lane; see lockOf.
 func (s *Service) commitFirst(k Key, start int64) error {
 	carried := carriedProgress{committed: start}
 	if s.Log.Meta.Offsets.HasLite(k.Group, k.Topic) {

@@ -250,7 +250,9 @@ func (c *change) pinCompacted(topic protocol.TopicConfig, from int64) {
 	}
 }
 
-// pinToChange is for entries whose messages outlive the log.
+// pinToChange makes the entries from an offset on pin the record of this change, which pin 0 stands for, instead of
+// their messages. It is for messages that compaction or the rules of KeepUnconsumed keep anyway, by copying
+// them out of old log files. A pin at such a message would only block the deletion of its file.
 func (c *change) pinToChange(from int64) {
 	for i := range c.leased {
 		if c.leased[i].offset >= from {

@@ -195,7 +195,7 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 		}
 		for e := range q.all() {
 			if e.pin <= wanted.Last && e.offset >= c.floor {
-				e.pin = 0
+				e.pin = 0 // 0 pins the new record of this change, so the entry stops keeping the wanted files
 				c.next, c.attempt, c.leased = q.next, q.attempt, append(c.leased, e)
 			}
 		}

@@ -49,7 +49,8 @@ type Backlog struct {
 	Messages     int64
 }
 
-// HasRetentions is the store's hook of that name. It saves most calls of Rules, which visits every lite topic.
+// HasRetentions implements store.Config.HasRetentions: it reports whether any topic has a retention of its own.
+// If none has, the store's periodic check can skip Rules, which is slow because it visits every lite topic.
 func (p *Policy) HasRetentions() bool { return len(p.Meta.Retentions()) > 0 }
 
 // Rules tells the store what must outlive its log files in each queue, and what room sends must leave.
@@ -63,7 +64,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	for q, h := range p.parentHolds(held, c.liteQueues) {
 		held.add(q, h)
 	}
-	for r := range p.inLiteTopics(c.ordinary, c.liteQueues) { // last, because their parents hold these already
+	// Keep the backlog of an ordinary group in the lite topics too, in case the group changes to lite consumers.
+	// This follows parentHolds, which need not look up these messages: the group already keeps them in the parent.
+	for r := range p.inLiteTopics(c.ordinary, c.liteQueues) {
 		held.add(r.queue, p.holdOf(r))
 	}
 	for q, h := range held {
@@ -83,7 +86,9 @@ func (p *Policy) PoppedInUse() map[pop.Key]int64 {
 	return popped
 }
 
-// SaveRules is the store's hook of that name. Commits release messages before the periodic task saves them.
+// SaveRules implements store.Config.SaveRules: it saves the consumer offsets before the store gives the space of
+// consumed messages to new sends. Offsets are otherwise saved only periodically, so a crash could make
+// those messages unconsumed again, with no space left to deliver them.
 func (p *Policy) SaveRules() {
 	if p.Meta.KeepsUnconsumed() {
 		_ = p.Meta.Offsets.Persist() // a disk that cannot save must still drain, and the periodic save reports the error

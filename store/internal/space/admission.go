@@ -7,8 +7,10 @@ const UnknownReaders = 16
 
 // Cost is the space that a batch needs.
 type Cost struct {
-	Bytes   int64 // when it is written
-	Later   int64 // in addition, while it is kept, with one reader for each light queue
+	Bytes int64 // when it is written
+	// Later is the debt that the batch adds: the further bytes that copying and delivering its records
+	// may take while they are kept. It assumes one reader for each light queue.
+	Later   int64
 	Largest int64 // of its records; 0 if they are not kept
 	FanOut  int64 // the most times its size that one of them adds later
 	// PerReader is the part of Later that each further reader of its light queues adds again.
@@ -28,7 +30,8 @@ func (k Cost) keptBytes() int64 {
 	return k.Bytes
 }
 
-// isLarge reports whether a message's size may cause its refusal by an empty store. Otherwise another program has the space.
+// isLarge reports whether a message is large enough to be reported as oversized. If an empty store refuses
+// a smaller one, the cause is not its size: another program has taken the disk.
 func (k Cost) isLarge(lim Limit) bool { return k.Bytes+k.Later > lim.Unit() }
 
 // Append is a batch that asks for admission.
@@ -92,7 +95,9 @@ func (l *Ledger) Check(cfg Config, a *Append) (_ Shortage, isShort bool) {
 			continue
 		case a.Purpose == ForCleaning || l.mayUseLastBytes(floors, k, a):
 			free += a.Lent
-			if floors.Deficit == NoDeficit { // the other appends have left this share, even if they count twice
+			// Appends that overlapped the measurement may be subtracted twice: in lim.Free and in unseen. Without a
+			// deficit they have left the cleaner's share free, so the double count must not refuse the cleaner.
+			if floors.Deficit == NoDeficit {
 				free += l.overlap
 			}
 			floor = FitFloor(k.Bytes)
@@ -158,7 +163,9 @@ func (l *Ledger) Refuse(cfg Config, a *Append, short Shortage, log Log, now int6
 		return short
 	}
 	reclaimable := log.Bytes + unseen.bytes + unseen.later + state.Load.Debt + state.Load.Consumed + state.UncountedDebt
-	// Its other files exceed those of a new directory. Large metadata may be the cause, though.
+	// A drained store is larger than the new directory that isOversized assumes. If it refuses a large message and has
+	// almost nothing left to free, waiting cannot help, so the message is oversized too. That does not
+	// apply if large metadata takes the space.
 	isDrained := reclaimable < 2*lim.Unit() && state.Metadata < lim.Unit()
 	short.Oversized = neverFits || isDrained && k.isLarge(lim)
 	return short

@@ -75,7 +75,9 @@ func (l Limit) floorsOfDir(ld Load, sh Shares, room, roomWithOutcomes int64) Flo
 		moreGarbage = min(moreGarbage, max(ld.Debt+sh.Cleaning-missing-ld.Step, 0))
 	}
 	base := ld.Debt - missing - moreGarbage
-	// Outcomes get half as much. Stored ones use that up, and do not enlarge it.
+	// Retries and dead letters may exceed the limit further too, by half of the allowance that moreGarbage starts from.
+	// The stored ones are left out of that calculation, and are deducted from the result. Otherwise each
+	// stored outcome would make room for more, and failing handlers could grow the directory without end.
 	extra := max(min(missing-ld.Outcomes, (ld.Live-ld.Outcomes)/4), 0) / 2
 	unusedExtra := max(extra-max(ld.Outcomes-sh.Outcomes, 0), 0)
 	return Floors{

@@ -39,8 +39,9 @@ type Load struct {
 	Postponed int64
 	// PinnedState is the part of Live that is the state of unfinished deliveries.
 	PinnedState int64
-	// Consumed is the debt that an offset reset, a new subscription or a further reader can add.
-	// Sends leave that room, but its lack is no deficit.
+	// Consumed is the debt that stored records would add if an offset reset, a new subscription or a further
+	// reader made them live again. Sends leave that much free, so that those records could be delivered too.
+	// They need not be delivered now, so a lack of this space is no deficit.
 	Consumed int64
 	Readers  Readers
 	Waiting  bool // some of the live records have yet to enter their queues
@@ -55,11 +56,15 @@ type Readers struct {
 
 // Limit is a measurement of the disk or of Config.MaxBytes.
 type Limit struct {
-	Free   int64 // negative above Config.MaxBytes
-	Min    int64 // ForMessage always leaves this much
+	Free int64 // negative above Config.MaxBytes
+	// Min is the free space below which a measurement always finds the store full. Between two
+	// measurements, a burst of sends may take a quarter of it; see Ledger.messageFloor.
+	Min    int64
 	Wanted int64 // old files are deleted until this much is free besides the debt
-	OfDir  bool  // the limit is Config.MaxBytes
-	Keeps  bool  // see Config
+	OfDir  bool  // true if this is the limit Config.MaxBytes on the directory's size, false if it is the disk
+	// Keeps is Config.Keeps: any new record may have to stay until it is consumed. Retention then
+	// cannot simply delete it for space, so sends must leave the space to deliver and copy it.
+	Keeps bool
 }
 
 // Unit is the least gain for which the cleaner copies the whole log. Each share exceeds the
@@ -113,8 +118,10 @@ func (l Limit) Reserved(ld Load) int64 {
 
 func (l Limit) reservedIfOwed(ld Load) int64 { return ld.Debt + ld.Consumed + l.Shares(ld).Total() }
 
-// Needed returns the free space below which the store is full. The margin lets a measurement see
-// that before messages like the stored ones are refused.
+// Needed returns the free space that sends need. A measurement that finds less marks the store as full, and
+// sends resume when a measurement finds this much again. It is at least l.Min, and covers Reserved plus a margin.
+// The margin makes the store count as full, and so start to free space, before Ledger.Check refuses messages
+// of the size of the stored ones.
 func (l Limit) Needed(ld Load) int64 {
 	margin := min(l.Unit()/4+2*ld.Largest, l.Unit())
 	switch {

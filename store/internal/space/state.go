@@ -32,13 +32,19 @@ type State struct {
 
 // Plan is what the cleaner should do for space.
 type Plan struct {
-	Files     int   // worth cleaning, from the start of the log; 0 = none
-	Least     int64 // the least gain that is worth copying the whole log; 0 while no append waits
-	Rolls     int64 // the first position of the last file if only that is worth it, or 0
-	MakesRoom bool  // the store will take messages once the files are cleaned
-	ReadsKeys bool  // appends wait, and compacted queues may have more garbage than is known
+	Files int // worth cleaning, from the start of the log; 0 = none
+	// Least is 0 unless appends wait for space. It is then the fewest bytes that cleaning must
+	// free to be worth it, even if the cleaner has to copy the whole log for them.
+	Least int64
+	// Rolls asks the store to start a new log file, because appends wait for garbage in the last file,
+	// which the cleaner cannot empty while it is the last. It is that file's first position, or 0.
+	Rolls     int64
+	MakesRoom bool // the store will take messages once the files are cleaned
+	ReadsKeys bool // appends wait, and compacted queues may have more garbage than is known
 
-	due     int64 // the gain that is worth copying the whole log before appends wait
+	// due takes the place of Least while no append waits. It falls with the space that is left
+	// for sends, so that the cleaner starts late, but before sends are refused; see gainPerRoom.
+	due     int64
 	budget  int64 // of one step
 	stalled int64 // see Demands
 }
@@ -141,14 +147,17 @@ func (s *State) thresholds(survey *Survey, d Demands) Plan {
 	return plan
 }
 
-// Stretch returns how many files are worth cleaning for space. Until appends wait, half of them must be
-// garbage, or they must gain p.due. Then any are that gain an eighth or p.Least, or precede a stalled delivery.
+// Stretch returns how many of the oldest files, at most reach, are worth cleaning for space.
+//
+// While no append waits, copying must be cheap or soon necessary: at least half of the files' bytes are garbage,
+// or cleaning them frees p.due. Once appends wait, less suffices: an eighth is garbage, cleaning frees p.Least,
+// the files hold p.Least of tombstones that are due, or they precede the record of a stalled delivery.
 func (p Plan) Stretch(s *Survey, reach int) int {
 	reach = min(reach, len(s.Files)-1)
 	if p.Least == 0 {
-		return cmp.Or(s.StretchWithin(4, reach), s.stretchToGain(p.due, reach))
+		return cmp.Or(s.StretchWithin(FourEighths, reach), s.stretchToGain(p.due, reach))
 	}
-	if n := s.StretchWithin(7, reach); n > 0 {
+	if n := s.StretchWithin(sevenEighths, reach); n > 0 {
 		return n
 	}
 	return cmp.Or(s.stretchToGain(p.Least, reach), s.stretchOfTombstones(p.Least, reach), s.stretchBefore(p.stalled, reach))

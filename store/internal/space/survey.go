@@ -147,6 +147,12 @@ func (s *Survey) stretchOfTombstones(least int64, reach int) (stretch int) {
 	return stretch
 }
 
+// Arguments of Survey.StretchWithin: the largest part of some files that may be live if they are to be cleaned.
+const (
+	FourEighths  = 4 // the cleaner copies no more than it frees
+	sevenEighths = 7 // while appends wait, it may copy seven times as much as it frees
+)
+
 // StretchWithin returns the number of files, at most reach, whose cleaning gains the most while
 // their live records take at most some eighths of them. It returns 0 if there is no such stretch.
 func (s *Survey) StretchWithin(eighths int64, reach int) (stretch int) {
