@@ -38,7 +38,7 @@ func (g *diskGuard) apply(state *space.State, probe *diskProbe) {
 	if earlier != earlierCounted {
 		d.FanOut = max(d.FanOut, unknownFanOut)
 	}
-	worst := g.worstLoad(d)
+	worst := g.worstLoad(d, probe.config.bytes)
 	near := slices.ContainsFunc(state.Limits, func(l space.Limit) bool { return !l.IsFar(worst, d.Refused) })
 	if !near {
 		state.UncountedDebt = worst.Debt
@@ -95,7 +95,7 @@ func (g *diskGuard) apply(state *space.State, probe *diskProbe) {
 
 // worstLoad returns the load if the whole log is live, and every record has the highest later cost seen so far.
 // A limit that is far even then needs no survey.
-func (g *diskGuard) worstLoad(d space.Demands) space.Load {
+func (g *diskGuard) worstLoad(d space.Demands, configBytes int64) space.Load {
 	bytes, records := g.log.Size(), g.log.Written()-g.log.First()+1
 	largest := min(bytes, maxLargestRecord)
 	worst := space.Load{Live: bytes, Debt: records * (firstCopyBytes + waitingBytes + waitingStateBytes), Step: largest, Largest: largest}
@@ -106,7 +106,7 @@ func (g *diskGuard) worstLoad(d space.Demands) space.Load {
 	}
 	worst.Debt += int64(g.queues.Light()) * space.UnknownReaders * consumerBytes(unknownNameLength)
 	if g.cfg.keeps() { // for Rule.PendingBytes
-		worst.Debt += 3*g.configBytes.Load() + int64(g.queues.Len())*space.UnknownReaders*consumerBytes(0)
+		worst.Debt += 3*configBytes + int64(g.queues.Len())*space.UnknownReaders*consumerBytes(0)
 	}
 	return worst
 }

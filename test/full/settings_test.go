@@ -177,7 +177,9 @@ func TestSendsLeaveTheRoomForOffsetsInEmptyQueues(t *testing.T) {
 		topics := lightQueues(strings.Repeat("q", 100), 50)
 		groups := r.declareGroups(14, topics...)
 		time.Sleep(time.Minute)
+		r.measurement.Store(int64(time.Second)) // the sends precede the next survey
 		r.fill()
+		r.measurement.Store(0)
 		for _, group := range groups {
 			require.NoError(t, r.visit(group, topics...))
 		}
