@@ -401,7 +401,8 @@ func (c *Cluster) longestElection() (longest time.Duration) {
 func (c *Cluster) Admin() *Admin { return c.admin }
 
 // Shutdown lets consumers finish their handlers and producers their sends, until ctx
-// ends, and then closes.
+// ends, and then calls [Cluster.Close]. A handler that ignores its cancellation therefore
+// delays it beyond ctx, by up to ConsumerConfig.CloseTimeout.
 func (c *Cluster) Shutdown(ctx context.Context) error {
 	if err := c.life.Check(); err != nil {
 		return c.Close()
