@@ -15,6 +15,7 @@
 //     it avoids. Select it for its fault table and the rule that applied.
 //   - a name server: the broker groups in its routes, and the time until an unresponsive one
 //     expires.
+//   - a running controller: the master that holds its lease, or the election.
 //   - a broker group: its replication mode, each member's role and replication lag, the master's
 //     lease, disabled writes, the links that the API or a lesson has cut, and the queues of the
 //     selected consumer group in their owners' colours.

@@ -34,7 +34,10 @@ func claims() []claim {
 			`['anna', 'bert', 'carla', 'dora'].map(n => queues(n)).join() === '0,$1,$2,$3'`, `anna left.*dora joined`},
 		{`(\d+) queues? with no owner`, `queues('no owner') === $1`, `dora joined`},
 		{`anna's return`, `queues('anna') > 0 && queues('no owner') === 0`, `anna joined`},
-		{`(\w+) and (\w+) both own (\d+) queues`, `queues('$1', '.contested') === $3 && queues('$2', '.contested') === $3`, `$1 and $2 both own $3 queues`},
+
+		{`Each of the (\d+) queues has one owner`, `all('.owner .queue').length === $1 && all('.contested').length + queues('no owner') === 0`, `carla joined`},
+		{`(\d+) queues have two owners: (\w+) and (\w+)`,
+			`queues('$2', '.contested') === $1 && queues('$3', '.contested') === $1`, `$1 queues have two owners: $2 and $3`},
 		{`Both handled order (\d+) from (\S+)\.`, `has('.contested', '$2') && counted('duplicated') > 0`, `Both handled order $1 from $2`},
 		{`Every queue had one owner`, `all('.contested').length === 0 && queues('no owner') === 0`, `carla [^\n]*released queues`},
 
@@ -44,8 +47,9 @@ func claims() []claim {
 
 		{`broker-a (\d+)%, broker-b (\d+)%, broker-c (\d+)% and broker-d (\d+)%`,
 			`share('broker-a', $1) && share('broker-b', $2) && share('broker-c', $3) && share('broker-d', $4)`, `slowed down|fault table`},
-		{`No fault tolerance.* avoided no broker`, `marked('avoided') === '' && node('broker-a/0', '+800 ms')`, `^[^\n]*broker-a/0 was slowed down`},
-		{`Recovery.* avoided no broker`, `marked('avoided') === '' && !has('.replica', '+800 ms')`, `^[^\n]*may send to broker-. again`},
+		{`1 slow, no tolerance.* avoided no broker`, `marked('avoided') === '' && node('broker-a/0', '+800 ms')`, `^[^\n]*broker-a/0 was slowed down`},
+		{`2 slow, no tolerance.* avoided no broker`, `marked('avoided') === '' && node('broker-b/0', '+800 ms')`, `broker-b/0 was slowed down`},
+		{`0 slow.* avoided no broker`, `marked('avoided') === '' && !has('.replica', '+800 ms')`, `^[^\n]*may send to broker-. again`},
 		{`avoided (broker-.)\.`, `marked('avoided') === '$1'`, `avoids $1`},
 		{`avoided (broker-.) and (broker-.)\.`, `marked('avoided') === '$1 and $2' && marked('in turns') === ''`, `avoids $1.*avoids $2|avoids $2.*avoids $1`},
 		{`avoided (broker-. and broker-.) in turns, (\d) at a time`, `marked('in turns') === '$1'`, `^[^\n]*only $2 of $1 at a time`},
@@ -57,9 +61,10 @@ func claims() []claim {
 		{`and then got (\d+)%`, `!node('ns-0', 'no route') && share('broker-b', $1)`, `added [^\n]*broker-b`},
 
 		{`(\S+) took over.* (\S+) is back as a slave`, `node('$1', 'epoch') && node('$2', 'in sync')`, `$1 was elected master`},
+		{`(broker-\w+)/(\d) took over`, `node('controller/$1', 'master: $1/$2')`, `controller/$1 began an election`},
 		{`(\S+) won([^.]+)`, `node('$1', 'epoch')`, `$1 won$2`},
 		{`([1-9]\d+) never reached`, `counted('lost') >= $1`, `removed the last`},
-		{`exceeds sent by (\d+)`, `counted('delivered') + counted('lost') + counted('waiting') - counted('sent') === $1`, `elect`},
+		{`stored (\d+) of the failed sends`, `counted('delivered') + counted('lost') + counted('waiting') - counted('sent') >= $1`, `elect`},
 		{`refused to elect (\S+),`, `node('$1', 'not electable') && all('.replica .bad').length === 1`, `refused to elect $1`},
 
 		{`anna got (\d+) orders and (\d+) duplicates`, `counted('delivered') >= $1 && counted('duplicated') >= $2`, `is delivered twice`},

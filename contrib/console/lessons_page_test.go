@@ -33,7 +33,7 @@ func TestBrowserShowsThatAPageIsLoading(t *testing.T) {
 	}
 }
 
-// All lessons take six minutes, so only a long run takes more than the first.
+// All lessons take five minutes, so only a long run takes more than the first.
 func TestBrowserTakesTheLessons(t *testing.T) {
 	const round = "Add dora, then stop anna"
 	joined := [2]string{".owner", "dora"}
@@ -55,14 +55,19 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 			{round, [2]string{}, `bert 3, carla 6 and dora 3`},
 			{round, [2]string{".owner", "no owner"}, `3 queues with no owner`},
 			{"Start anna", [2]string{}, `for [1-9]\d* waiting message`},
-			{"Add dora without telling carla", [2]string{}, `carla and dora both own 3 queues.* Both handled order`},
-			{"Tell carla", [2]string{}, `Every queue had one owner`},
+		}},
+		{"owners", "0", []pageStep{
+			{"Count the duplicates", [2]string{}, `Each of the 12 queues has one owner.* had no duplicate`},
+			{"Add dora without telling carla", [2]string{".contested", "2 owners"}, `3 queues have two owners: carla and dora\. Both handled order`},
+			{"Tell carla", [2]string{}, `Every queue had one owner.* had no duplicate`},
 		}},
 		{"slow", "0", []pageStep{
 			{"Slow down broker-a", [2]string{`[data-key="broker-a/0"]`, "+800 ms"}, `broker-a 2\d%.* avoided no broker`},
-			{"Turn fault tolerance on", [2]string{"[data-to=broker-a]", "avoided"}, `broker-a \d%.* avoided broker-a\.`},
-			{"Slow down broker-b too", [2]string{`[data-key="broker-b/0"]`, "+800 ms"}, `[1-9]\d+ took 550 ms.* in turns, 1 at a time`},
-			{"Remove the limit", [2]string{"[data-to=broker-b]", "avoided"}, `broker-a \d%, broker-b \d%.* avoided broker-a and broker-b\.`},
+			{"Use V5", [2]string{"[data-to=broker-a]", "avoided"}, `broker-a 1?\d%.* avoided broker-a\.`},
+			{"Use Breaker", [2]string{"[data-to=broker-a]", "avoided"}, `broker-a \d%.* avoided broker-a\.`},
+			{"Slow down broker-b too", [2]string{`[data-key="broker-b/0"]`, "+800 ms"}, `broker-a 2\d%, broker-b 2\d%.* avoided no broker`},
+			{"Use V5", [2]string{"[data-to=broker-b]", "avoided"}, `broker-a 1?\d%, broker-b 1?\d%.* avoided broker-a and broker-b\.`},
+			{"Use Breaker", [2]string{".share", "avoided in turns"}, `[1-9]\d+ took 550 ms.* in turns, 1 at a time`},
 			{"Speed both up", [2]string{}, `broker-a 2\d%, broker-b 2\d%`},
 		}},
 		{"nameservers", "0", []pageStep{
@@ -74,9 +79,9 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 		}},
 		{"failover", `[1-9]\d+`, []pageStep{
 			{"Kill the master of broker-async", [2]string{".lease", "runs out"}, `took over.* [1-9]\d* never reached`},
-			{"Kill the master of broker-sync", [2]string{".lease", "runs out"}, `took over.* 0 never reached`},
+			{"Kill the master of broker-sync", [2]string{".controller", "no renewal from broker-sync/"}, `took over.* 0 never reached`},
 			{"Cut off the master of broker-async", [2]string{".replica", "cut off from its master"}, `took over.* [1-9]\d* never reached`},
-			{"Cut off the master of broker-sync", [2]string{".lease", "runs out"}, `took over.* 0 never reached`},
+			{"Cut off the master of broker-sync", [2]string{".controller", "cut off from broker-sync/"}, `took over.* 0 never reached`},
 			{"Cut off a slave, then try to elect it", [2]string{".replica", "cut off from its master"}, `refused to elect`},
 			{"Kill the master of broker-sync", [2]string{".lease", "runs out"}, `was not in the in-sync set.* 0 never reached`},
 			{"Kill the master of broker-async", [2]string{".lease", "runs out"}, `won with the longest log`},

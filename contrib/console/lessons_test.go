@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -21,13 +23,14 @@ import (
 type lessonRun struct {
 	ID      string
 	Changed bool
+	Lesson  struct{ About string }
 	lesson.Progress
 	Steps []lessonStep `json:"steps"`
 }
 
 type lessonStep struct {
-	Title, State, Result string
-	Figures              []int
+	Title, Watch, State, Result string
+	Figures                     []int
 }
 
 // learner uses the console of a demo in virtual time.
@@ -124,18 +127,38 @@ func TestLessonStrategiesMoveDifferentNumbersOfQueues(t *testing.T) {
 		assert.Greater(l, got["CONSISTENT_HASH"][2], 4, "uneven")
 		assert.Contains(l, steps[2].Result, "consumers that stayed: 0.")
 		assert.Contains(l, steps[5].Result, "3 queues with no owner")
-		require.Len(l, steps, 9)
-		assert.Regexp(l, `carla and dora both own 3 queues.* Both handled order \d+ from broker-b:[345]\..* 2 queues with no owner`, steps[7].Result)
-		assert.InDelta(l, 40, steps[7].Figures[3], 8, "a quarter of the messages of 4 s")
-		assert.Regexp(l, `Every queue had one owner.* had no duplicate`, steps[8].Result)
+		require.Len(l, steps, 7)
+		for i, name := range []string{"Averagely", "AveragelyByCircle", "ConsistentHash", "Sticky", "MachineRoomNearby", "ByConfig"} {
+			assert.Regexp(l, `rebalance\.`+name+`\b`, steps[i].Watch)
+		}
 
 		events := l.mainEvents()
 		assert.NotRegexp(l, `moved from .*(bert|carla|dora) left`, events, "only a restart stops them")
 		rounds := strings.Split(events, "has restarted with another strategy")
-		require.Len(l, rounds, 7)
+		require.Len(l, rounds, 6)
 		assert.Contains(l, rounds[4], "moved from")
-		assert.NotContains(l, rounds[5]+rounds[6], "moved from", "from CONFIG on")
-		twoOwners, oneOwner, _ := strings.Cut(rounds[6], "carla gets the member list again")
+		assert.NotContains(l, rounds[5], "moved from", "from CONFIG on")
+		assert.Zero(l, counts.Lost+counts.Failed)
+	})
+}
+
+func TestLessonOwnersHasDuplicatesOnlyWhileQueuesHaveTwoOwners(t *testing.T) {
+	withLearner(t, func(l learner) {
+		steps, counts := l.finish("owners")
+		require.Len(l, steps, 3)
+		for i, want := range []struct{ two, none, duplicated, within int }{{0, 0, 0, 0}, {3, 2, 40, 8}, {0, 0, 0, 0}} {
+			figures := steps[i].Figures
+			assert.Equal(l, []int{want.two, want.none}, figures[:2], steps[i].Title)
+			assert.InDelta(l, 160, figures[2], 1, "the messages of 4 s: %s", steps[i].Title)
+			assert.InDelta(l, want.duplicated, figures[3], float64(want.within), steps[i].Title)
+		}
+		assert.Regexp(l, `3 queues have two owners: carla and dora\. Both handled order \d+ from broker-b:[345]\..* 2 queues with no owner`, steps[1].Result)
+		assert.Regexp(l, `Every queue had one owner.* had no duplicate`, steps[2].Result)
+		assert.Contains(l, steps[2].Result, fmt.Sprintf("caused %d duplicates in all", counts.Duplicated))
+
+		_, events, _ := strings.Cut(l.mainEvents(), "carla's requests for the member list now fail")
+		assert.NotContains(l, events, "moved from")
+		twoOwners, oneOwner, _ := strings.Cut(events, "carla gets the member list again")
 		assert.Regexp(l, `dora .* took queues broker-b:3, broker-b:4 and broker-b:5`, twoOwners)
 		assert.Regexp(l, `bert .* released queues broker-b:0 and broker-b:1`, twoOwners)
 		assert.NotRegexp(l, `carla .* released queue`, twoOwners)
@@ -162,15 +185,31 @@ func TestLessonHangHoldsQueuesOnlyWithPulls(t *testing.T) {
 func TestLessonSlowBrokersAreAvoidedUpToTheLimit(t *testing.T) {
 	withLearner(t, func(l learner) {
 		steps, counts := l.finish("slow")
-		avoided := []string{"no broker.", "broker-a.", "broker-a and broker-b in turns, 1 at a time", "broker-a and broker-b.", "no broker."}
-		// With the limit, the two slow brokers take turns in an order that depends on the scheduler.
-		for i, want := range []struct{ slow, top, within float64 }{{25, 25, 8}, {0, 33, 8}, {38, 38, 22}, {0, 50, 8}, {0, 25, 8}} {
-			assert.InDelta(l, want.slow, steps[i].Figures[0], want.within, "slow sends: %s", steps[i].Title)
-			assert.InDelta(l, want.top, steps[i].Figures[2], want.within, "top share: %s", steps[i].Title)
-			assert.Contains(l, steps[i].Result, "avoided "+avoided[i])
+		wanted := []struct {
+			title, avoided    string
+			slow, top, within float64
+		}{
+			{"1 slow, no tolerance", "no broker.", 25, 25, 8},
+			{"1 slow, V5", "broker-a.", 6, 32, 3},
+			{"1 slow, Breaker", "broker-a.", 0, 33, 2},
+			{"2 slow, no tolerance", "no broker.", 50, 25, 8},
+			{"2 slow, V5", "broker-a and broker-b.", 12, 44, 6},
+			// The two slow brokers take turns in an order that depends on the scheduler, and get from a third to half of the sends.
+			{"2 slow, Breaker", "broker-a and broker-b in turns, 1 at a time", 42, 30, 11},
+			{"0 slow, recovery", "no broker.", 0, 25, 8},
 		}
+		require.Len(l, steps, len(wanted))
+		for i, want := range wanted {
+			assert.Equal(l, want.title, steps[i].Title)
+			assert.InDelta(l, want.slow, steps[i].Figures[0], want.within, "slow sends: %s", want.title)
+			assert.InDelta(l, want.top, steps[i].Figures[2], want.within, "top share: %s", want.title)
+			assert.Contains(l, steps[i].Result, "avoided "+want.avoided)
+		}
+		v5, breaker := steps[4].Figures, steps[5].Figures
+		assert.Less(l, v5[0], breaker[0], "slow sends, as the conclusion says")
+		assert.Less(l, breaker[2], v5[2], "top share, as the conclusion says")
 		events := l.do("GET", "/lessons/"+l.run().ID+"/api/events", "").Body.String()
-		assert.Equal(l, 2, strings.Count(events, "clears its fault table"), "the recovery waits for the avoidances to run out")
+		assert.Equal(l, 5, strings.Count(events, "clears its fault table"), "the recovery waits for the avoidances to run out")
 		assert.Zero(l, counts.Lost+counts.Failed)
 	})
 }
@@ -195,7 +234,7 @@ func TestLessonFailoverLosesMessagesOnlyWithAsynchronousReplication(t *testing.T
 		refused := regexp.MustCompile(`refused to elect (\S+), .* lacked [1-9]\d+ records`).FindStringSubmatch(steps[4].Result)
 		require.NotNil(l, refused, steps[4].Result)
 		assert.Regexp(l, `won, because `+refused[1]+` was not in the in-sync set.* 0 never reached`, steps[5].Result)
-		assert.Regexp(l, `won with the longest log .* [1-9]\d+ records more than`, steps[6].Result)
+		assert.Regexp(l, `won with the longest log: [1-9]\d+ records more than`, steps[6].Result)
 		duplicated := 0
 		for _, s := range steps {
 			duplicated += s.Figures[1]
@@ -213,10 +252,32 @@ func TestLessonFailoverLosesMessagesOnlyWithAsynchronousReplication(t *testing.T
 			}
 		}
 		assert.Equal(l, lost, counts.Lost)
-		assert.Regexp(l, `exceeds sent by [1-9]\d*: .* would cause duplicates`, steps[4].Result)
-		assert.Contains(l, steps[6].Result, fmt.Sprintf("exceeds sent by %d:", counts.Delivered+counts.Lost-counts.Sent))
+		surplus := 0
+		for _, s := range steps {
+			stored := 0
+			if m := regexp.MustCompile(`stored (\d+) of the failed sends anyway`).FindStringSubmatch(s.Result); m != nil {
+				stored, _ = strconv.Atoi(m[1]) // it has only digits
+			}
+			assert.LessOrEqual(l, stored, s.Figures[3], "of the step's failed sends: %s", s.Title)
+			surplus += stored
+		}
+		assert.Regexp(l, `stored [1-9]\d* of the failed sends .* would cause duplicates`, steps[4].Result)
+		assert.Equal(l, counts.Delivered+counts.Lost-counts.Sent, surplus, "the steps report each one once")
+		checkTermsAreDefinedAtTheirFirstUse(l, steps)
 		assert.NotContains(l, l.mainEvents(), "left the group")
 	})
+}
+
+func checkTermsAreDefinedAtTheirFirstUse(l learner, steps []lessonStep) {
+	texts := []string{l.run().Lesson.About}
+	for _, s := range steps {
+		texts = append(texts, s.Watch, s.Result)
+	}
+	for term, step := range map[string]int{"lease": 1, "controller": 1, "epoch": 3, "in-sync set": 5} {
+		first := slices.IndexFunc(texts, func(text string) bool { return strings.Contains(text, term) })
+		require.Equal(l, 2*step-1, first, "the first text with %q", term)
+		assert.Contains(l, texts[first], term+": ", "its definition")
+	}
 }
 
 func TestLessonDuplicatesAreChargedUnlessABusinessKeyIsUsed(t *testing.T) {

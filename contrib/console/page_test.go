@@ -83,6 +83,7 @@ func TestBrowserOperatesTheDemo(t *testing.T) {
 	b.see(`[data-key=ns-0]`, "broker-a: no master")
 	b.screenshot("lease")
 	b.see(`[data-key^="broker-a/"]`, "epoch 2")
+	b.until(`/master: broker-a\/[12]/.test(document.querySelector('[data-key="controller/broker-a"]').innerText)`)
 	b.until(`document.querySelector('#notice').hidden`)
 	b.screenshot("overview")
 	b.click(`[data-key="broker-a/0"]`, "Restart")

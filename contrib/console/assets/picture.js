@@ -1,4 +1,4 @@
-// The live picture: producers, name servers, broker groups and consumers, and the traffic between them.
+// The live picture: producers, name servers, controllers, broker groups and consumers, and the traffic between them.
 
 import {cached, call} from './api.js';
 import {action, badge, colors, count, el, link, patch, queueName, shortName, warning} from './dom.js';
@@ -216,11 +216,29 @@ function replicationMode(group) {
 }
 
 /** @param {Schemas['Lease']} lease */
+const isRunningOut = lease => lease.leftMs < lease.lengthMs * 0.7; // renewals come more often than that
+
+/** @param {Schemas['Lease']} lease */
 function leaseRow(lease) {
-  const running = lease.leftMs < lease.lengthMs * 0.7; // renewals come more often than that
+  const running = isRunningOut(lease);
   const text = lease.electing ? tr('electing a master') : running ? tr('lease runs out in {0}', duration(lease.leftMs)) : tr('lease');
   return el('span', {class: 'row lease'}, el('span', {class: lease.electing || running ? 'behind' : 'muted'}, text),
     bar(tr('lease of {0}', lease.group), lease.electing ? 0 : lease.leftMs, lease.lengthMs, running ? 'warn' : ''));
+}
+
+/**
+ * Shows the controller that grants a lease. Its line leads to its broker group.
+ * @type {(s: State, lease: Schemas['Lease']) => Element}
+ */
+function controllerCard(s, lease) {
+  const name = `controller/${lease.group}`, master = `${lease.group}/${lease.master}`;
+  const isCutOff = s.now.brokers.some(b => b.group === lease.group && b.id === lease.master && b.cutFrom?.some(other => other === '*' || other === name));
+  let state = el('span', {class: 'muted'}, tr('master: {0}', master));
+  if (lease.electing) state = el('span', {class: 'behind'}, tr('electing a master'));
+  else if (isCutOff) state = el('span', {class: 'cut-off'}, tr('✕ cut off from {0}', master));
+  else if (isRunningOut(lease)) state = el('span', {class: 'behind'}, tr('no renewal from {0}', master));
+  return el('div', {class: 'node controller', 'data-key': name, 'data-elects': lease.group, 'data-line': isCutOff ? 'cut' : 'c5'},
+    el('div', {class: 'row'}, el('b', {}, name), state));
 }
 
 /** @param {Schemas['Group']} g */
@@ -372,7 +390,8 @@ export async function picture(s, hanging, hasStopped = false) {
       el('div', {},
         column(tr('Producers'), producers.map(p => producerCard(s, p, hasStopped)), more(s.now.producers.length - producers.length),
           el('span', {class: 'muted'}, producers.length === 0 ? tr('None is connected.') : !selected && tr('Select one for its fault table.'))),
-        column(tr('Name servers'), s.now.nameServers.map((n, i) => nameServerCard(s, n, i)))),
+        column(tr('Name servers'), s.now.nameServers.map((n, i) => nameServerCard(s, n, i))),
+        s.now.leases.length > 0 && column(tr('Controllers'), s.now.leases.map(lease => controllerCard(s, lease)))),
       column(tr('Broker groups'), [...Map.groupBy(s.now.brokers, b => b.group)].map(([name, members]) => brokerGroupCard(s, name, members, reader)),
         producers.map(p => diversion(s, p))),
       column(tr('Consumers'), groups.map(g => ownership(s, g, g === reader ? most.members : most.otherMembers, hanging)),
@@ -409,6 +428,7 @@ export function drawTraffic() {
   const brokers = new Map(all('data-broker').map(({e, value}) => [value, e]));
   patch(svg, [
     ...all('data-to').flatMap(({e, value}) => line(e, brokers.get(value), Number(e.getAttribute('data-rate')), e.getAttribute('data-line') ?? '')),
+    ...all('data-elects').flatMap(({e, value}) => line(e, brokers.get(value), 0, e.getAttribute('data-line') ?? '')),
     ...all('data-from').flatMap(({e, value}) => {
       /** @type {unknown} */
       const rates = JSON.parse(value);

@@ -69,7 +69,7 @@ func (r *Run) refuseSlave(ctx context.Context) (outcome, error) {
 	t, err := r.results(ctx, r.ledger.since(from))
 	duplicated := r.total().Duplicated - before.Duplicated
 	result := report("%s Until it left that set, the master waited for it. Sends that were slow: %d. Sends that failed: %d.", refusal, t.slow, t.Failed)
-	return r.explainSurplus(result).with(t.Lost, duplicated, t.slow, t.Failed), err
+	return result.withStoredFailures(t).with(t.Lost, duplicated, t.slow, t.Failed), err
 }
 
 // replaceDegradedMaster kills the master of syncGroup without waiting for its slaves.
@@ -118,9 +118,9 @@ func whyElected(name string, candidates []candidate) i18n.Text {
 	case !other.inSync:
 		return say("%s won, because %s was not in the in-sync set.", name, other.name)
 	case winner.end > other.end:
-		return say("%s won with the longest log in the in-sync set: %s more than %s.", name, i18n.Count(winner.end-other.end, "%d records"), other.name)
+		return say("%s won with the longest log: %s more than %s.", name, i18n.Count(winner.end-other.end, "%d records"), other.name)
 	case winner.end == other.end && name < other.name:
-		return say("%s won with the lowest ID, because both slaves were in the in-sync set with equal logs.", name)
+		return say("%s won with the lowest ID, because both slaves had equal logs.", name)
 	}
 	return say("%s won, because %s did not respond to the controller in time.", name, other.name)
 }

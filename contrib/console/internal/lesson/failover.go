@@ -22,8 +22,6 @@ func failover() Lesson {
 	return Lesson{
 		ID: "failover", Title: say("A master is killed or partitioned"), Chart: "sent",
 		About: say("One broker group replicates asynchronously and one synchronously. " +
-			"A master holds a lease: a time-limited right to accept sends. When that runs out, the broker group's controller elects a new master " +
-			"from the in-sync set: the replicas that keep up. Each election begins an epoch: a master's numbered term. " +
 			"Compare what each failover costs, and see which replica may become master. " +
 			"After each, the producer pauses until the consumer has read everything, to count what is lost."),
 		Conclusion: say("With asynchronous replication a failover can lose acknowledged messages, and the producer does not notice. " +
@@ -43,13 +41,15 @@ func failover() Lesson {
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
 			steps := []step{
 				{say("Kill, asynchronous"), say("This master acknowledges a send before its slaves have it. "+
-					"Its slaves and the consumer will fall %s behind, and then it dies. Watch the slaves' lag, the lease, and the count of lost messages.",
+					"They and the consumer will fall %s behind, and then it dies. Watch its lease: the time-limited right to accept sends. "+
+					"When that runs out, watch the controller: the node that elects a new master. Then check the count of lost messages.",
 					duration(stallTime)), say("Kill the master of %s", asyncGroup), r.strike(asyncGroup, r.kill)},
 				{say("Kill, synchronous"), say("The same happens to a master that acknowledges a send only when its slaves have it. " +
 					"While they are behind, sends wait, and are retried or fail. Watch the lost messages and the failed sends."),
 					say("Kill the master of %s", syncGroup), r.strike(syncGroup, r.kill)},
-				{say("Partition, asynchronous"), say("The master will reach only the producer. It acknowledges sends until its lease runs out, " +
-					"and discards them when it returns as a slave. Watch the waiting messages become lost ones."),
+				{say("Partition, asynchronous"), say("The master will reach only the producer. It acknowledges sends until its lease runs out. " +
+					"Each election begins an epoch: a master's numbered term. The old master returns, finds a higher epoch, becomes a slave, " +
+					"and discards those sends. Watch the waiting messages become lost ones."),
 					say("Cut off the master of %s", asyncGroup), r.strike(asyncGroup, r.partition)},
 				{say("Partition, synchronous"),
 					say("This master cannot acknowledge anything without its slaves, so the producer knows which messages to send again. " +
@@ -162,15 +162,13 @@ func (r *Run) replaceMaster(ctx context.Context, old *pocketmq.Broker, strike fa
 		"Sends that were slow: %d. Sends that failed: %d. Duplicates: %d. %s is back as a slave.",
 		nodeName(name, elected.ID()), duration(took), reason, some(t.Sent, "%d acknowledged messages"), lost,
 		t.slow, t.Failed, duplicated, nodeName(name, old.ID()))
-	return r.explainSurplus(result).with(lost, duplicated, t.slow, t.Failed), err
+	return result.withStoredFailures(t).with(lost, duplicated, t.slow, t.Failed), err
 }
 
-// explainSurplus adds why the counts do not add up, if they do not.
-func (r *Run) explainSurplus(o outcome) outcome {
-	n := r.total().failedButDelivered
-	if n > 0 {
-		o.text = say("%s Delivered + waiting + lost exceeds sent by %d: so far, that many failed sends were stored all the same. "+
-			"Repeating them would cause duplicates.", o.text, n)
+// withStoredFailures adds why a step has delivered more than was acknowledged, if it has.
+func (o outcome) withStoredFailures(t tally) outcome {
+	if t.failedButDelivered > 0 {
+		o.text = say("%s The brokers stored %d of the failed sends anyway, so repeating those would cause duplicates.", o.text, t.failedButDelivered)
 	}
 	return o
 }

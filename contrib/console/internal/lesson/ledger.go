@@ -50,7 +50,7 @@ type tally struct {
 	failedButDelivered int
 }
 
-// slowSend is the threshold of fault.Breaker.
+// slowSend is the threshold of fault.V5 and fault.Breaker.
 const slowSend = 550 * time.Millisecond
 
 func (t tally) sends() int { return t.Sent + t.Failed }

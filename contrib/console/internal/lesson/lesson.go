@@ -27,7 +27,7 @@ type Lesson struct {
 
 // All returns the lessons in their suggested order.
 func All() []Lesson {
-	return []Lesson{strategies(), hang(), slowBroker(), nameServers(), failover(), duplicates()}
+	return []Lesson{strategies(), twoOwners(), hang(), slowBroker(), nameServers(), failover(), duplicates()}
 }
 
 // In returns the lesson with its description in a language.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -14,37 +13,57 @@ import (
 	"github.com/pocketmq/pocketmq/rebalance"
 )
 
-// overlap has the steps in which carla learns of dora's join late, so that both own some queues.
+func twoOwners() Lesson {
+	return Lesson{
+		ID: "owners", Title: say("A queue has two owners"), Chart: "lag",
+		About: say("No broker assigns the queues of these consumers. Each computes its own share from the list of the group's members. " +
+			"See what happens while one consumer has an outdated list."),
+		Conclusion: say("Until all consumers know of a change, a queue can have two owners or none. Two owners cause duplicates. " +
+			"A queue with no owner loses nothing: its messages wait. Any rebalance can overlap like this, usually for milliseconds, " +
+			"so a handler must be idempotent."),
+		columns:      []i18n.Text{say("Queues with two owners"), say("Queues with no owner"), say("Messages"), say("Duplicated")},
+		cluster:      teamCluster(),
+		replaceEvent: (*Run).replaceMove,
+		prepare: func(ctx context.Context, r *Run) ([]step, error) {
+			o := &overlap{team: &team{Run: r, strategy: shared(rebalance.Averagely)}}
+			_, err := o.change(ctx, nil, "anna", "bert", "carla")
+			return []step{
+				{say("One owner each"), say("anna, bert and carla have the same member list, and the default strategy, rebalance.Averagely. "+
+					"Their shares therefore do not overlap. Each step counts the duplicates among the messages of %s.", duration(window)),
+					say("Count the duplicates"), o.baseline},
+				{say("Two owners"), say("carla's requests for the member list will fail, so she will not learn that dora joins. " +
+					"Watch carla's queues and the duplicates."), say("Add dora without telling carla"), o.begin},
+				{say("One owner again"), say("carla still divides the queues by three, and the others by four. " +
+					"With the new list she will release dora's queues. Watch the duplicates stop."), say("Tell carla"), o.end},
+			}, err
+		},
+	}
+}
+
+// overlap is the consumer group in which carla learns of dora's join late, so that both own some queues.
 type overlap struct {
 	*team
-	before     owners                // the join
 	uninformed *pocketmq.FaultHandle // fails carla's requests for the member list
 }
 
-func (o *overlap) steps() []step {
-	return []step{
-		{say("Two owners"), say("No broker assigns these queues: each consumer computes its share from the member list that it last got. " +
-			"The group restarts with AVG, and carla's requests for that list will fail. Watch her queues and the duplicates when dora joins."),
-			say("Add dora without telling carla"), o.begin},
-		{say("One owner again"), say("carla still divides the queues by three, and the others by four. With the new list she will release dora's queues. " +
-			"Any rebalance can overlap like this, usually for milliseconds. Watch the duplicates stop."), say("Tell carla"), o.end},
-	}
+func (o *overlap) baseline(ctx context.Context) (outcome, error) {
+	t, err := o.measure(ctx)
+	result := report("Each of the %d queues has one owner. The last %s had %s.",
+		o.queuesWith(1), some(t.Sent, "%d messages"), some(t.Duplicated, "%d duplicates"))
+	return o.withFigures(result, t), err
 }
 
-func (o *overlap) begin(ctx context.Context) (_ outcome, err error) {
-	o.before, err = o.restart(ctx, shared(rebalance.Averagely))
-	if err != nil {
-		return outcome{}, err
-	}
+func (o *overlap) begin(ctx context.Context) (outcome, error) {
+	o.noHandovers.Store(true)
 	o.note(say("carla's requests for the member list now fail."))
 	o.uninformed = o.Cluster.Inject(pocketmq.Fault{
 		Code: protocol.CodeGetConsumerList, From: o.consumers["carla"].ClientID(), Err: errors.New("the lesson withholds the member list"),
 	})
-	err = o.join(ctx, "dora", pocketmq.ConsumerConfig{Strategy: o.strategy("dora")})
+	err := o.join(ctx, "dora", pocketmq.ConsumerConfig{Strategy: o.strategy("dora")})
 	if err != nil {
 		return outcome{}, err
 	}
-	_, err = o.measure(ctx)
+	t, err := o.measure(ctx)
 	if err != nil {
 		return outcome{}, err
 	}
@@ -53,21 +72,13 @@ func (o *overlap) begin(ctx context.Context) (_ outcome, err error) {
 		return outcome{}, err
 	}
 
-	holders := o.holders()
 	both := slices.Sorted(slices.Values(repeated.handledBy))
-	contested := 0
-	for _, names := range holders {
-		if slices.Equal(names, both) {
-			contested++
-		}
-	}
-	evidence := say("%s both own %s. Both handled order %d from %s.",
-		i18n.List(both), some(contested, "%d queues"), order, fmt.Sprintf("%s:%d", repeated.queue.BrokerName, repeated.queue.QueueID))
+	evidence := say("%d queues have two owners: %s. Both handled order %d from %s.",
+		o.queuesWith(2), i18n.List(both), order, fmt.Sprintf("%s:%d", repeated.queue.BrokerName, repeated.queue.QueueID))
 	o.note(say("carla does not know that dora joined, and has released nothing. %s", evidence))
-	duplicated := o.newDuplicates()
-	result := report("%s That caused %s in this step, and more follow. The group also has %s with no owner, which the others leave to carla.",
-		evidence, some(duplicated, "%d duplicates"), some(len(allQueues())-len(holders), "%d queues"))
-	return result.with(o.newMoves(), 0, o.largestShare(), duplicated), nil
+	result := report("%s The first %s after dora's join had %s, and more follow. The group also has %s with no owner, which the others leave to carla.",
+		evidence, some(t.Sent, "%d messages"), some(t.Duplicated, "%d duplicates"), some(o.queuesWith(0), "%d queues"))
+	return o.withFigures(result, t), nil
 }
 
 func (o *overlap) end(ctx context.Context) (outcome, error) {
@@ -79,11 +90,15 @@ func (o *overlap) end(ctx context.Context) (outcome, error) {
 		return outcome{}, err
 	}
 	took := time.Since(began)
-	after, err := o.measure(ctx)
-	duplicated := o.newDuplicates()
-	result := report("Every queue had one owner after %s. Since the last step, the overlap caused %s. The next %s had %s.",
-		duration(took), some(duplicated, "%d duplicates"), some(after.Sent, "%d messages"), some(after.Duplicated, "%d duplicates"))
-	return result.with(o.newMoves(), 0, o.largestShare(), duplicated), err
+	t, err := o.measure(ctx)
+	result := report("Every queue had one owner after %s. The next %s had %s. Before that, the overlap had caused %s in all.",
+		duration(took), some(t.Sent, "%d messages"), some(t.Duplicated, "%d duplicates"), some(o.total().Duplicated-t.Duplicated, "%d duplicates"))
+	return o.withFigures(result, t), err
+}
+
+// withFigures adds the current owners, and a measurement.
+func (o *overlap) withFigures(result outcome, t tally) outcome {
+	return result.with(o.queuesWith(2), o.queuesWith(0), t.Sent, t.Duplicated)
 }
 
 // nextDuplicate waits for a new message that two consumers have handled.
@@ -101,32 +116,18 @@ func (o *overlap) nextDuplicate(ctx context.Context) (number int, found entry, e
 	return number, found, err
 }
 
-// holders returns the sorted owners of each queue that has any.
-func (o *overlap) holders() map[pocketmq.MessageQueue][]string {
-	holders := make(map[pocketmq.MessageQueue][]string)
-	for _, name := range slices.Sorted(maps.Keys(o.consumers)) {
-		for _, q := range o.held(name) {
-			holders[q] = append(holders[q], name)
-		}
-	}
-	return holders
-}
-
-// newMoves counts the queues that have gained an owner, and that no step has reported yet.
-func (o *overlap) newMoves() (moved int) {
-	for q, names := range o.holders() {
-		former, unreported := o.before[q]
-		if unreported && !slices.Equal(names, []string{former}) {
-			delete(o.before, q)
-			moved++
-		}
-	}
-	return moved
-}
-
-func (o *overlap) largestShare() (largest int) {
+// queuesWith counts the queues that have a number of owners.
+func (o *overlap) queuesWith(ownerCount int) (queues int) {
+	counts := make(map[pocketmq.MessageQueue]int)
 	for name := range o.consumers {
-		largest = max(largest, len(o.held(name)))
+		for _, q := range o.held(name) {
+			counts[q]++
+		}
 	}
-	return largest
+	for _, q := range allQueues() {
+		if counts[q] == ownerCount {
+			queues++
+		}
+	}
+	return queues
 }

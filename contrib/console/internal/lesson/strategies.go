@@ -23,13 +23,12 @@ func strategies() Lesson {
 	return Lesson{
 		ID: "strategies", Title: say("Consumers join and leave"), Chart: "lag",
 		About: say("Each consumer computes its own share of the queues. Compare how many queues each allocation strategy moves. " +
-			"Then see how two consumers come to own one queue."),
+			"The steps have RocketMQ's names for the strategies. In Go, you set ConsumerConfig.Strategy."),
 		Conclusion: say("A strategy trades even shares against few moves. When a queue moves, its new owner starts at the committed " +
 			"offset, the last progress saved at the broker, and may repeat messages. " +
-			"Until all consumers know of a change, a queue can have two owners. " +
 			"MACHINE_ROOM is left out: it needs brokers named room@broker, which PocketMQ refuses."),
 		columns:      []i18n.Text{say("Moved at join"), say("Moved at leave"), say("Largest share"), say("Duplicated")},
-		cluster:      pocketmq.ClusterConfig{Groups: brokerGroups("broker-a", "broker-b"), Topics: map[string]int{topic: queuesPerBroker}},
+		cluster:      teamCluster(),
 		replaceEvent: (*Run).replaceMove,
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
 			t := &team{Run: r, strategy: shared(rebalance.Averagely)}
@@ -40,27 +39,31 @@ func strategies() Lesson {
 				return say("The producer first pauses while the group restarts with anna, bert and carla. %s", watch)
 			}
 			_, err := t.change(ctx, nil, "anna", "bert", "carla")
-			steps := []step{
-				round("AVG", say("The default strategy gives each consumer a block of neighbouring queues. "+
+			return []step{
+				round("AVG", say("The default, rebalance.Averagely, gives each consumer a block of neighbouring queues. "+
 					"Watch the colours of the queues: blocks shift, so queues also move between consumers that stay."), t.strategy),
-				round("AVG_BY_CIRCLE", again(say("This strategy assigns the queues round-robin. "+
+				round("AVG_BY_CIRCLE", again(say("rebalance.AveragelyByCircle assigns the queues round-robin. "+
 					"Each consumer reads from both brokers, but a change of members moves most queues.")), shared(rebalance.AveragelyByCircle)),
-				round("CONSISTENT_HASH", again(say("Queues and consumers are hashed onto a ring. Only the queues of the consumer that joins or leaves move, "+
-					"but the shares are uneven.")), shared(rebalance.ConsistentHash(rebalance.DefaultVirtualNodes))),
-				round("STICKY", again(say("PocketMQ's own strategy keeps the shares even and tries to move few queues. RocketMQ's clients do not have it.")),
-					shared(rebalance.Sticky)),
+				round("CONSISTENT_HASH", again(say("rebalance.ConsistentHash hashes queues and consumers onto a ring. "+
+					"Only the queues of the consumer that joins or leaves move, but the shares are uneven.")),
+					shared(rebalance.ConsistentHash(rebalance.DefaultVirtualNodes))),
+				round("STICKY", again(say("rebalance.Sticky keeps the shares even and tries to move few queues. "+
+					"It is PocketMQ's own, so RocketMQ's clients do not have it.")), shared(rebalance.Sticky)),
 				round("MACHINE_ROOM_NEARBY", again(say("anna and carla are in the data center of broker-a, bert and dora in that of broker-b. "+
-					"Queues move only within a data center.")), shared(rebalance.MachineRoomNearby(rebalance.Averagely, rooms{}))),
-				{i18n.Verbatim("CONFIG"), again(say("Each consumer has a fixed list of queues. None moves, " +
+					"rebalance.MachineRoomNearby moves queues only within a data center.")),
+					shared(rebalance.MachineRoomNearby(rebalance.Averagely, rooms{}))),
+				{i18n.Verbatim("CONFIG"), again(say("rebalance.ByConfig gives each consumer a fixed list of queues. None moves, " +
 					"and an absent consumer's queues stay unread: watch their lag.")),
 					say("Add dora, then stop anna"), t.fixedRound},
 				{say("The absent consumer returns"), say("anna's queues have no owner, and their messages wait at the broker. " +
 					"Watch the count of waiting messages when she returns."), say("Start anna"), t.complete},
-			}
-			late := &overlap{team: t}
-			return append(steps, late.steps()...), err
+			}, err
 		},
 	}
+}
+
+func teamCluster() pocketmq.ClusterConfig {
+	return pocketmq.ClusterConfig{Groups: brokerGroups("broker-a", "broker-b"), Topics: map[string]int{topic: queuesPerBroker}}
 }
 
 // strategyOf returns a member's strategy.
