@@ -16,3 +16,10 @@ s/(G: resend \.\*) for consumer group \[GH\]: consume`/\1 consumers wait for spa
 s/`consumers wait for space\.\* for consumer group H: .*G: consume`/`for consumer group H, .* consumers wait for space`/
 # The only attempt of a send has all of SendTimeout, so a master waits longer for its slaves.
 s/assert.Equal\(t, 900\*time.Millisecond, time.Since\(begun\)\)/assert.Equal(t, 2700*time.Millisecond, time.Since(begun))/
+# A full disk refuses no new group or subscription, so the loops that waited for a refusal add a few.
+s/for (r.c.Admin\(\).CreateSubscription\(r.t.Context\(\), fmt.Sprint\("created", created\))/for created < 10 \&\& \1/
+s/for ; err == nil && r.free\(\) > 0; created\+\+/for ; err == nil \&\& created < 20; created++/
+s/for added := 0; (r.visit\(fmt.Sprint\("added", added\))/for added := 0; added < 2 \&\& \1/
+s/^(const maxSettings = )[0-9]+/\120/
+/^func TestTheNextMasterOfFullDisks/,/^}/{/lightQueues\("q", 2000\)/s/.*/_ = pocketmq.ErrDiskFull/}
+/^func TestNewSettingsLeaveTheRoomForDelivery/,/^}/s/require.ErrorIs\(t, err, pocketmq.ErrDiskFull\)/require.NoError(t, err)/
