@@ -209,7 +209,7 @@ func TestDocsStateServerMemoryLimit(t *testing.T) {
 	l := defaultLimits()
 	each, shared := l.worst()
 	says(fmt.Sprintf("%.1f GiB that all connections share", float64(shared)/(1<<30)))
-	says(fmt.Sprintf("%d KiB for each of them", each>>10))
+	says(fmt.Sprintf("%d KiB for each connection", each>>10))
 	whole := (int64(l.conns)*each + shared + 1<<30 - 1) >> 30
 	says(fmt.Sprintf("a server holds at most %d GiB", whole))
 }
