@@ -195,6 +195,7 @@ type GetGroupConfigResponse struct{ Config GroupConfig }
 type GetAllGroupConfigRequest struct {
 	Page           *Page // nil = all
 	WithSubscribed bool  // requests GroupConfig.Subscribed and Records; a PocketMQ extension
+	MasterOnly     bool  // as in GetTopicConfigRequest
 }
 
 func (*GetAllGroupConfigRequest) response(*GetAllGroupConfigResponse) {}

@@ -116,7 +116,10 @@ type CreateTopicListResponse struct{}
 
 // GetTopicConfigRequest requests a topic's settings on one broker.
 // Java: GetTopicConfigRequestHeader.
-type GetTopicConfigRequest struct{ Topic string }
+type GetTopicConfigRequest struct {
+	Topic      string
+	MasterOnly bool // a slave refuses the request, because its copy may be outdated; a PocketMQ extension
+}
 
 func (*GetTopicConfigRequest) response(*GetTopicConfigResponse) {}
 func (q *GetTopicConfigRequest) Info() Info                     { return Info{Code: CodeGetTopicConfig, Topic: q.Topic} }

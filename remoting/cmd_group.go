@@ -49,6 +49,7 @@ func groupCommands() []codec {
 			func(b *binder, q *protocol.GetAllGroupConfigRequest) {
 				b.page("groupSeq", "maxGroupNum", &q.Page)
 				b.bool("withSubscribed", &q.WithSubscribed, omitZero)
+				b.bool("masterOnly", &q.MasterOnly, omitZero)
 			},
 			allGroupsResponse),
 

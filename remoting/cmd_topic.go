@@ -37,7 +37,10 @@ func topicCommands() []codec {
 
 		// Java: TopicConfigAndQueueMapping.
 		define(spec{to: toBroker},
-			func(b *binder, q *protocol.GetTopicConfigRequest) { b.text("topic", &q.Topic) },
+			func(b *binder, q *protocol.GetTopicConfigRequest) {
+				b.text("topic", &q.Topic)
+				b.bool("masterOnly", &q.MasterOnly, omitZero)
+			},
 			func(b *binder, r *protocol.GetTopicConfigResponse) {
 				b.object(func(o object) { topicConfig(o, &r.Config) })
 			}),

@@ -48,6 +48,9 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	}
 	info := q.Info()
 	route, caller := b.mux.Route(info.Code), c.session.Identify(ctx)
+	if asksForMaster(q) {
+		route.Traits |= node.MasterOnly
+	}
 	if info.Oneway && c.mustDefer() {
 		c.deferOneway(caller, route, protocol.DetachRequest(q))
 		return nil, nil
@@ -75,6 +78,18 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		err = protocol.Errorf(protocol.ServiceNotAvailable, "%s is stopping: repeat the request at the next master of %s", b.env.Node(), b.env.Name)
 	}
 	return resp, node.WireError(ctx, b.env.Name, caller.Redact(err))
+}
+
+// asksForMaster reports a read of settings that the caller writes back. A name server can still list
+// a former master, whose outdated copy would then undo later changes.
+func asksForMaster(q protocol.Request) bool {
+	switch q := q.(type) {
+	case *protocol.GetTopicConfigRequest:
+		return q.MasterOnly
+	case *protocol.GetAllGroupConfigRequest:
+		return q.MasterOnly
+	}
+	return false
 }
 
 // handleOwn is Handle for a change that the broker has missed.

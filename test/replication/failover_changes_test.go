@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -77,4 +78,51 @@ func TestAChangeIsNotAcknowledgedWithoutEnoughReplicas(t *testing.T) {
 		require.NoError(t, c.Kill("broker-a", 2))
 		assert.ErrorIs(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U"}), pocketmq.ErrFlushSlaveTimeout)
 	})
+}
+
+// An update reads the settings and writes them back. Its name server lists a former master, which has
+// missed a change, until the update has begun.
+func TestAnUpdateKeepsAChangeThatAFormerMasterHasMissed(t *testing.T) {
+	t.Parallel()
+	for name, update := range map[string]func(context.Context, *pocketmq.Admin) error{
+		"topic": func(ctx context.Context, admin *pocketmq.Admin) error {
+			return admin.UpdateTopic(ctx, "wide", pocketmq.TopicUpdate{Retention: time.Hour})
+		},
+		"group": func(ctx context.Context, admin *pocketmq.Admin) error {
+			return admin.UpdateGroup(ctx, "g", pocketmq.GroupUpdate{RetryQueues: new(2)})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			rig.Bubble(t, func(t *testing.T) {
+				c := rig.Run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: rig.Trio(), Topics: map[string]int{"wide": 4}})
+				ctx := t.Context()
+				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+				c.Links().Drop("broker-a/0", "ns-1")
+				c.Links().Drop("broker-a/1", "ns-1")
+				require.NoError(t, c.Elect(ctx, "broker-a", 1))
+				c.Links().Cut("broker-a/0", "broker-a/1")
+				time.Sleep(30 * time.Second) // the former master leaves the in-sync set
+
+				master := rig.DialMember(t, c, "broker-a", 1)
+				topic := protocol.TopicConfig{Name: "wide", ReadQueues: 8, WriteQueues: 8, Perm: protocol.PermRead | protocol.PermWrite}
+				_, err := master.CreateTopic(ctx, &protocol.CreateTopicRequest{Config: topic})
+				require.NoError(t, err)
+				group := protocol.DefaultGroupConfig("g")
+				group.RetryMaxTimes = 99
+				_, err = master.UpdateGroup(ctx, &protocol.UpdateGroupRequest{Config: group})
+				require.NoError(t, err)
+
+				time.AfterFunc(time.Second, c.Links().HealAll)
+				admin := rig.StartAdmin(t, pocketmq.AdminConfig{NameServers: c.NameServerAddrs()[1:], Transport: c.Transport(), Timeout: time.Minute})
+				require.NoError(t, update(ctx, admin))
+
+				gotTopic, err := master.GetTopicConfig(ctx, &protocol.GetTopicConfigRequest{Topic: "wide"})
+				require.NoError(t, err)
+				assert.Equal(t, 8, gotTopic.Config.WriteQueues)
+				gotGroup, err := protocol.Call(ctx, protocol.FromBrokerConn(master), &protocol.GetGroupConfigRequest{Group: "g"})
+				require.NoError(t, err)
+				assert.Equal(t, 99, gotGroup.Config.RetryMaxTimes)
+			})
+		})
+	}
 }

@@ -123,7 +123,7 @@ func (a *Admin) unmarkOrdered(ctx context.Context, topic string) error {
 	groups, err := a.topicGroups(ctx, topic)
 	groups = slices.DeleteFunc(groups, func(b protocol.BrokerData) bool { return !hasMaster(b) })
 	_, callErr := onGroupMasters(ctx, groups, func(ctx context.Context, m master) (*protocol.CreateTopicResponse, error) {
-		old, err := callMaster(ctx, a, m, &protocol.GetTopicConfigRequest{Topic: topic})
+		old, err := callMaster(ctx, a, m, &protocol.GetTopicConfigRequest{Topic: topic, MasterOnly: true})
 		if err != nil || !old.Config.Order {
 			return nil, err
 		}

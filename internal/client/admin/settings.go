@@ -100,7 +100,7 @@ func (a *Admin) editTopic(ctx context.Context, partial protocol.TopicConfig, mas
 		if err := a.awaitCurrent(ctx, source); err != nil {
 			return err
 		}
-		old, err := callMaster(ctx, a, source, &protocol.GetTopicConfigRequest{Topic: topic})
+		old, err := callMaster(ctx, a, source, &protocol.GetTopicConfigRequest{Topic: topic, MasterOnly: true})
 		if err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func (a *Admin) UpdateGroup(ctx context.Context, name string, apply func(*protoc
 		if err := a.awaitCurrent(ctx, m); err != nil {
 			return nil, err
 		}
-		return callMaster(ctx, a, m, &protocol.GetAllGroupConfigRequest{})
+		return callMaster(ctx, a, m, &protocol.GetAllGroupConfigRequest{MasterOnly: true})
 	})
 	var c *protocol.GroupConfig
 	for _, r := range results {

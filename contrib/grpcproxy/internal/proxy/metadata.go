@@ -157,7 +157,7 @@ func (s *Session) enablePriorities(ctx context.Context, topic string) error {
 		if !ok {
 			return fmt.Errorf("%w: broker group %s has none", protocol.ErrNotMaster, b.BrokerName)
 		}
-		old, err := client.Call(ctx, s.proxy.own, addr, &protocol.GetTopicConfigRequest{Topic: topic})
+		old, err := client.Call(ctx, s.proxy.own, addr, &protocol.GetTopicConfigRequest{Topic: topic, MasterOnly: true})
 		if err == nil {
 			q := &protocol.CreateTopicRequest{Config: old.Config}
 			q.Config.Attributes = protocol.AttributesOf(map[string]string{"+" + attrMessageType: string(Priority)})
