@@ -340,17 +340,27 @@ func (h *fullHistory) resendDeadLetters() {
 	}
 }
 
+// resend expects space for all dead letters, unless an earlier retry or resend of the group is unfinished.
+// That one can wait for a whole pass of the cleaner, which may take longer than the call waits.
 func (h *fullHistory) resend(g *fullGroup, ids []string) {
 	h.allowRepeats(g)
-	hasRetries := h.keptIn(g, message.RetryTopic(g.name)) > 0
+	hadRetries := h.keptIn(g, message.RetryTopic(g.name)) > 0
 	resent, err := h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), g.name, ids)
 	if len(resent) > 0 {
 		h.rec.Op("resend %d dead letters of group %s: %v", len(resent), g.name, err)
 	}
-	if errors.Is(err, pocketmq.ErrDiskFull) && (!h.bounded || hasRetries) {
+	if errors.Is(err, pocketmq.ErrDiskFull) && (!h.bounded || hadRetries || h.isRetrying(g)) {
 		return
 	}
 	require.NoError(h.t, err, "resend dead letters")
+}
+
+// isRetrying reports whether a retry or resend of a group waits for its delivery.
+func (h *fullHistory) isRetrying(g *fullGroup) bool {
+	counts, err := h.c.Admin().JobCounts(h.t.Context(), g.name)
+	require.NoError(h.t, err)
+	h.rec.Op("the jobs of group %s are %+v", g.name, counts)
+	return counts.Retrying > 0
 }
 
 // deadLetterIDs returns nil, which stands for all, if the group has none.

@@ -31,6 +31,9 @@ func (h *fullHistory) growSettings() {
 	perGroup := rig.Pick(h.rng, []int{1, 50})
 	h.stopGroups()
 	h.sendUntilRefused()
+	if call == "StartConsumer" { // each adds ten subscriptions, which together can take the cleaner's share
+		h.lostRoom.Store(true)
+	}
 	groups := make(map[string]bool)
 	for i := range maxSettings {
 		group := fmt.Sprint("added", i/perGroup)

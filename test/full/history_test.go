@@ -79,7 +79,7 @@ type fullHistory struct {
 	limit    int64          // MaxBytes, or the size of the disk; 0 = none
 	bounded  bool           // the directory must stay within limit
 	taken    atomic.Int64   // of the disk, by another program
-	lostDisk atomic.Bool    // another program has taken some since the last drain
+	lostRoom atomic.Bool    // another program or thousands of subscriptions have taken disk space since the last drain
 	measured int64          // the log's end when the directory was last measured
 	refusal  error          // the last ErrDiskFull
 	values   map[string]int // of the table: the size by key
@@ -233,7 +233,7 @@ func (h *fullHistory) onEvent(e pocketmq.Event) {
 			h.violateLocked("a transaction is discarded: %+v", e)
 		}
 	case pocketmq.MessagesAtRisk:
-		if strings.Contains(e.Text, uncleanableWarning) && !h.lostDisk.Load() {
+		if strings.Contains(e.Text, uncleanableWarning) && !h.lostRoom.Load() {
 			h.violateLocked("the broker has used up the cleaner's share: %s", e.Text)
 		}
 	case pocketmq.UnconsumedDeleted:
@@ -464,7 +464,7 @@ func (h *fullHistory) exhaustDisk() {
 	h.stopGroups()
 	h.sendUntilRefused()
 	h.rec.Op("the disk is full")
-	h.lostDisk.Store(true)
+	h.lostRoom.Store(true)
 	require.NoError(h.t, h.c.FullDisk("broker-a", 0, true))
 	h.startGroups()
 	time.Sleep(rig.Pick(h.rng, []time.Duration{time.Second, 12 * time.Second, 30 * time.Second}))
@@ -507,7 +507,7 @@ func (h *fullHistory) shareDisk() {
 		return
 	}
 	free := max(h.limit-h.size(), 0)
-	h.lostDisk.Store(true)
+	h.lostRoom.Store(true)
 	h.taken.Store(free * rig.Pick(h.rng, []int64{50, 90, 100}) / 100)
 	h.rec.Op("another program takes %d of %d free KiB", h.taken.Load()>>10, free>>10)
 }
@@ -579,7 +579,7 @@ func (h *fullHistory) drain() {
 		h.t.Fatalf("messages are unfinished after %v without faults", drainTime)
 	}
 	h.deleteDeadLetters()
-	h.lostDisk.Store(false)
+	h.lostRoom.Store(false)
 	h.rec.Op("all is finished after %v", time.Since(began))
 }
 
