@@ -76,8 +76,11 @@ func TestConsumingMakesRoomBelowMaxBytes(t *testing.T) {
 	}
 }
 
+// At a full broker, failing handlers advance at the cleaner's limited pace, for which no total time is
+// promised. So the test requires progress while they fail, and the end of the backlog afterwards.
 func TestRetriesAtMaxBytesDoNotStopTheConsumer(t *testing.T) {
 	t.Parallel()
+	const failingTime, longestPause = 15 * time.Minute, 3 * time.Minute // the longest delay is 2 minutes
 	for name, tc := range map[string]struct {
 		pop   bool
 		retry func(*pocketmq.MessageExt) error
@@ -91,10 +94,12 @@ func TestRetriesAtMaxBytesDoNotStopTheConsumer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			rig.Bubble(t, func(t *testing.T) {
 				r := rig.NewLimitedBroker(t, rig.KeepingConfig(0))
-				var handled atomic.Int64
+				var calls, handled atomic.Int64
+				failuresEnd := time.Now().Add(failingTime)
 				co := rig.Consumer(t, r.Cluster, pocketmq.ConsumerConfig{Group: "G", Subscriptions: rig.All("T"), Pop: tc.pop,
 					Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
-						if m.ReconsumeTimes < testenv.Size(1, 3) {
+						calls.Add(1)
+						if m.ReconsumeTimes < testenv.Size(1, 3) && time.Now().Before(failuresEnd) {
 							return tc.retry(m)
 						}
 						handled.Add(1)
@@ -103,6 +108,11 @@ func TestRetriesAtMaxBytesDoNotStopTheConsumer(t *testing.T) {
 				co.Pause()
 				_ = r.Fill(testenv.Size(3000, 100))
 				co.Resume()
+				for time.Now().Before(failuresEnd) && handled.Load() < int64(r.Sent) {
+					before := calls.Load()
+					time.Sleep(longestPause)
+					require.Greater(t, calls.Load(), before, "handler calls")
+				}
 				r.RequireConsumed(&handled)
 			})
 		})
