@@ -392,7 +392,8 @@ func TestALateDeletionWarnsOfNewerMessagesInAnEndedSubscription(t *testing.T) {
 
 func TestAMasterWithANewDiskRepeatsNoAppliedChange(t *testing.T) {
 	rig.Bubble(t, func(t *testing.T) {
-		p := rig.StartProcesses(t, pocketmq.InMemory(), twoNameServers)
+		network := pocketmq.InMemory()
+		p := rig.StartProcesses(t, network, twoNameServers)
 		retain := func(d time.Duration) {
 			require.NoError(t, p.Admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: d}))
 		}
@@ -408,6 +409,7 @@ func TestAMasterWithANewDiskRepeatsNoAppliedChange(t *testing.T) {
 		require.NoError(t, errors.Join(slave.Close(), p.Brokers["a"].Close(), p.Brokers["b"].Close(), p.Servers[1].Close()))
 		require.NoError(t, os.RemoveAll(p.Brokers["b"].Dir()))
 		p.StartNameServer(0)
+		network.Delay("b/1", "ns-0", 100*time.Millisecond) // whatever the slave sends after its start comes too late
 		p.StartMember("b", 1)
 		p.Start("b")
 		p.Start("a")

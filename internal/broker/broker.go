@@ -163,6 +163,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	}
 	b.serving.Store(true)
 
+	b.catchUp.OfferApplied()
 	timeout := registrar.Timeout
 	if cfg.MustRegister {
 		timeout = registrar.StartTimeout

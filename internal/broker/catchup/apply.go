@@ -35,7 +35,7 @@ func (s *Service) run(ctx context.Context) {
 		}
 		err := s.applyAll(ctx, s.env.Node())
 		if master, _ := s.broker.Role(); !master {
-			s.copyApplied(ctx)
+			s.copyApplied()
 		} else if err == nil {
 			if err = s.announceRestore(ctx); err == nil {
 				err = s.applyAll(ctx, s.env.Name)
@@ -128,11 +128,21 @@ func (s *Service) loadApplied(key string) (*statefile.File, brokerlist.List) {
 	return file, applied
 }
 
-// copyApplied keeps a slave's file and the list in step about the changes that its master has applied. A master
-// with a new disk learns them from there. In a Cluster, the other members supply them.
-func (s *Service) copyApplied(ctx context.Context) {
+// OfferApplied adds to a slave's list the changes that its master had applied. Call it before the first
+// registration, so that the name servers have them before a master with a new disk can restore from the slave.
+func (s *Service) OfferApplied() {
+	if master, _ := s.broker.Role(); master || s.cfg.InCluster {
+		return
+	}
+	_, saved := s.loadApplied(s.env.Name)
+	s.merge(saved)
+}
+
+// copyApplied saves at a slave which changes its master has applied, for OfferApplied. In a Cluster, the
+// other members supply them.
+func (s *Service) copyApplied() {
 	e := s.List()[s.env.Name]
-	if s.cfg.InCluster || len(e.Changes) == 0 && slices.Equal(e.Applied, s.copied) {
+	if s.cfg.InCluster || slices.Equal(e.Applied, s.copied) {
 		return
 	}
 	file, saved := s.loadApplied(s.env.Name)
@@ -143,9 +153,6 @@ func (s *Service) copyApplied(ctx context.Context) {
 		}
 	}
 	s.copied = e.Applied
-	if len(s.List().Merge(saved)[s.env.Name].Changes) < len(e.Changes) {
-		_ = s.publish(ctx, &protocol.MergeBrokerListRequest{List: s.merge(saved)}) // likewise
-	}
 }
 
 func isResponse(err error) bool {
