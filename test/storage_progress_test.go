@@ -329,7 +329,7 @@ func TestAConsumerResumesTheDiscardedTransactionsOfAFullBroker(t *testing.T) {
 			}
 			time.Sleep(200 * time.Second)
 		}
-		require.ErrorContains(t, r.Send(120<<10), "discarded transactions")
+		require.ErrorContains(t, r.Fill(120<<10), "discarded transactions") // the discards may have left room for a message
 
 		decides.Store(true)
 		var handled atomic.Int64
