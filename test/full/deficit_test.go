@@ -63,6 +63,16 @@ func (r *deficitRig) send(size int, delay time.Duration) {
 	require.NoError(r.t, rig.ErrorOf(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, size), Delay: delay})))
 }
 
+// sendUntilRefused stops at the first refusal. A later send may succeed, because sends that overlap a
+// slow measurement count twice until the next one.
+func (r *deficitRig) sendUntilRefused(send func() error) {
+	var err error
+	for err == nil {
+		err = send()
+	}
+	require.ErrorIs(r.t, err, pocketmq.ErrDiskFull)
+}
+
 // leave sets the free space, and waits until the broker has acted on it.
 func (r *deficitRig) leave(bytes int64) {
 	synctest.Wait()

@@ -41,9 +41,7 @@ func (r *lateLiteRig) send() error {
 // fill leaves a backlog for the ordinary group "stopped".
 func (r *lateLiteRig) fill() {
 	require.NoError(r.t, r.c.Admin().CreateSubscription(r.t.Context(), "stopped", "T"))
-	for r.send() == nil {
-	}
-	require.ErrorIs(r.t, r.send(), pocketmq.ErrDiskFull)
+	r.sendUntilRefused(r.send)
 }
 
 func (r *lateLiteRig) start(group string) error {

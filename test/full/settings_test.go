@@ -37,11 +37,7 @@ func (r settingsRig) send() error {
 	return rig.ErrorOf(r.p.Send(r.t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 32<<10)}))
 }
 
-func (r settingsRig) fill() {
-	for r.send() == nil {
-	}
-	require.ErrorIs(r.t, r.send(), pocketmq.ErrDiskFull)
-}
+func (r settingsRig) fill() { r.sendUntilRefused(r.send) }
 
 func (r settingsRig) start(group, topic string) error {
 	return rig.ErrorOf(r.c.StartConsumer(r.t.Context(), pocketmq.ConsumerConfig{
