@@ -65,7 +65,7 @@ type Runner struct {
 	store   *store.Store
 	err     error // why the state is incomplete
 	applied int64 // no later position has changed the state
-	saved   struct{ position, bytes int64 }
+	saved   savedSnapshot
 	// keepFrom is a pin that no crash can lower. candidate replaces it once the log is
 	// durable up to candidate.asOf.
 	keepFrom  int64
@@ -94,10 +94,10 @@ func (r *Runner) Load(ctx context.Context, st *store.Store) {
 	r.candidate.asOf = 0
 	r.mu.Unlock()
 
-	position, size := r.restore(st)
+	saved := r.restore(st)
 	var err error
 	if st.HasState() {
-		err = st.ReplayState(ctx, position, r.apply)
+		err = st.ReplayState(ctx, saved.position, r.apply)
 	}
 	if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("transactions, timers and POP are suspended until the log is restored or salvaged: %w", err)
@@ -106,8 +106,9 @@ func (r *Runner) Load(ctx context.Context, st *store.Store) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.err, r.applied = err, max(position, st.Positions().Dispatched)
-	r.saved.position, r.saved.bytes = position, size
+	r.err = err
+	r.applied = max(saved.position, st.Positions().Dispatched)
+	r.saved = saved
 }
 
 // Err returns why the state is incomplete, or nil.

@@ -2,6 +2,7 @@ package logstate
 
 import (
 	"log/slog"
+	"os"
 	"testing"
 	"testing/synctest"
 
@@ -76,4 +77,17 @@ func TestLoadReplaysOnlyAfterTheSnapshot(t *testing.T) {
 	r.Load(t.Context(), r.store)
 	require.Equal(t, live, m.Snapshot())
 	require.Equal(t, 1, m.applied)
+}
+
+func TestASnapshotThatLoadHasIgnoredIsRemoved(t *testing.T) {
+	r, _, replace := openRunner(t)
+	replace(0)
+	require.NoError(t, r.Save(t.Context()))
+	require.NoError(t, r.SaveIfDue(t.Context()))
+	require.FileExists(t, r.file)
+
+	require.NoError(t, os.WriteFile(r.file, []byte("of another log"), 0o600))
+	r.Load(t.Context(), r.store)
+	require.NoError(t, r.SaveIfDue(t.Context()))
+	require.NoFileExists(t, r.file)
 }

@@ -36,6 +36,12 @@ type header struct {
 	RecordCRC       uint32
 }
 
+// savedSnapshot describes the file. The zero value means that there is none.
+type savedSnapshot struct {
+	position int64 // that it covers; 0 if Load has ignored it
+	bytes    int64
+}
+
 type sectionHeader struct {
 	Kind statemark.Kind
 	Size uint64
@@ -51,6 +57,9 @@ func headerAt(st *store.Store, position int64) (header, error) {
 
 // SaveIfDue is Save if the log has grown enough since the last snapshot.
 func (r *Runner) SaveIfDue(ctx context.Context) error {
+	if err := r.removeUnusable(); err != nil {
+		return err
+	}
 	r.mu.Lock()
 	st, saved := r.store, r.saved
 	r.mu.Unlock()
@@ -58,6 +67,25 @@ func (r *Runner) SaveIfDue(ctx context.Context) error {
 		return nil
 	}
 	return r.Save(ctx)
+}
+
+// removeUnusable frees the space of a snapshot that no start can use. Save may never replace it,
+// because a full store saves none, and a limited log may stay too short to make one due.
+func (r *Runner) removeUnusable() error {
+	r.mu.Lock()
+	st, saved, isLoaded := r.store, r.saved, r.err == nil
+	r.mu.Unlock()
+	isUnusable := saved.bytes > 0 && saved.position < st.Positions().Min
+	refusal := st.Err()
+	mayRemove := refusal == nil || errors.Is(refusal, store.ErrDiskFull)
+	if !isLoaded || !isUnusable || !mayRemove {
+		return nil
+	}
+	if err := r.Disk.Remove(r.file); err != nil {
+		return err
+	}
+	r.noteSaved(st, savedSnapshot{})
+	return nil
 }
 
 // Save syncs the log and writes a snapshot. Calls must not overlap.
@@ -89,12 +117,17 @@ func (r *Runner) Save(ctx context.Context) error {
 	if err := r.replaceFile(data); err != nil {
 		return err
 	}
+	r.noteSaved(st, savedSnapshot{position, int64(len(data))})
+	return nil
+}
+
+// noteSaved records the file's state, unless Load has read it again for another store.
+func (r *Runner) noteSaved(st *store.Store, saved savedSnapshot) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.store == st {
-		r.saved.position, r.saved.bytes = position, int64(len(data))
+		r.saved = saved
 	}
-	return nil
 }
 
 // capture returns the machines' states as of a position, or none if there is nothing to save.
@@ -122,16 +155,16 @@ func (r *Runner) replaceFile(data []byte) error {
 	return r.Disk.Rename(tmp, r.file)
 }
 
-// restore sets the machines to the snapshot and returns its position and size. Without
-// a usable one it empties them.
-func (r *Runner) restore(st *store.Store) (position, size int64) {
+// restore sets the machines to the snapshot. Without a usable one it empties them.
+func (r *Runner) restore(st *store.Store) (saved savedSnapshot) {
 	if r.file != "" && st.HasState() {
 		data, err := vfs.ReadFile(r.file)
 		if err == nil {
-			position, err = r.decode(st, data)
+			saved.bytes = int64(len(data))
+			saved.position, err = r.decode(st, data)
 		}
 		if err == nil {
-			return position, int64(len(data))
+			return saved
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
 			r.log.Info("state snapshot ignored: replaying the log", "file", r.file, "reason", err)
@@ -140,7 +173,7 @@ func (r *Runner) restore(st *store.Store) (position, size int64) {
 	for _, m := range r.machines {
 		_ = m.Restore(nil) // cannot fail
 	}
-	return 0, 0
+	return saved
 }
 
 func (r *Runner) decode(st *store.Store, data []byte) (position int64, _ error) {
